@@ -37,6 +37,7 @@ use crate::metrics::Metrics;
 use crate::pages::gc::{ReclaimQueue, Reclaimer};
 use crate::sequencer::changed_keys::Watcher;
 use crate::sequencer::{Commit, CommitTree, Sequencer};
+use crate::serializable::Publisher;
 use crate::standby::state::Standby;
 use crate::standby::{self, REPORT_EVERY, Reporting};
 use crate::threads;
@@ -64,6 +65,7 @@ struct Running {
 struct Writing {
     epoch: Epoch,
     _reclaimer: Reclaimer,
+    _publisher: Publisher,
     _asking: Asking,
     _governing: Watch,
 }
@@ -199,6 +201,7 @@ impl Compute {
         let writing = Writing {
             epoch: grant.epoch,
             _reclaimer: Reclaimer::start(&engine)?,
+            _publisher: Publisher::start(&engine)?,
             _asking: Asking::start(&engine, log.clone(), grant.epoch),
             _governing: Watch::start(&engine, grant.epoch, log.clone(), pages),
         };

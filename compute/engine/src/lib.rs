@@ -24,8 +24,8 @@
 //! - Rows have no version, so write conflicts are detected by key and value. Changes of primary keys, and updates that
 //!   change nothing, are tracked in bounded memory (`compute/engine/src/transaction/moved_rows.rs`); beyond the bound, writers
 //!   get 40001.
-//! - SERIALIZABLE is REPEATABLE READ with backward validation in the sequencer (`compute/engine/src/serializable/`). The log's
-//!   order is then a serial order, so readers need no validation. Code that reads a copy of rows must call
+//! - SERIALIZABLE is serializable snapshot isolation (`compute/engine/src/serializable/`). The log's order need not be a
+//!   serial order, so replicas read at safe snapshots. Code that reads a copy of rows must call
 //!   `Statement::note_read_of_copy`.
 //! - A row lock is identified by its tree and a 64-bit hash of the key. A collision causes an unnecessary wait, never a
 //!   wrong result. A large transaction keeps its row locks on disk (`compute/engine/src/lock/spill.rs`).

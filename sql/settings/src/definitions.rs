@@ -277,7 +277,7 @@ const OWN: &[Definition] = &[
         "transaction_deferrable",
         Kind::Bool,
         "off",
-        "Whether the current transaction is deferrable. It never has to wait: every snapshot is safe for a read-only transaction.",
+        "Whether the current transaction waits for a snapshot at which it cannot fail, if it is serializable and read-only.",
     ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),

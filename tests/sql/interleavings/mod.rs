@@ -175,6 +175,11 @@ async fn refresh_and_foreign_keys_respect_the_snapshot() {
 }
 
 #[tokio::test]
+async fn serializable_transactions_fail_only_in_a_dangerous_structure() {
+    run("serializable").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_snapshot_keeps_its_rows_beside_ddl() {
     run("older_snapshots").await.0.stop();
 }

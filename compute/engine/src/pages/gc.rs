@@ -11,6 +11,7 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::btree;
 use alluvium_storage::page::pending_frees::PendingFree;
+use alluvium_storage::page::safe_snapshot;
 use parking_lot::{Condvar, Mutex};
 
 use crate::cache::SnapshotReader;
@@ -155,6 +156,10 @@ fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<Pend
     let mut rows = Vec::new();
     let mut on_row = cursor.seek_first()?;
     while on_row {
+        if cursor.key() == safe_snapshot::KEY {
+            engine.sequencer.serializable.inherit_safe_snapshot();
+            break;
+        }
         let row = PendingFree::decode(cursor.key(), cursor.value());
         rows.push(row.map_err(|error| {
             SqlError::internal(format!("cannot read the list of pages waiting to be freed: {error}"))

@@ -18,7 +18,7 @@ use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
-use crate::serializable::Validation;
+use crate::serializable::MemberId;
 use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
 
@@ -85,8 +85,8 @@ pub(crate) struct Commit {
     pub(crate) dropped: Vec<TreeId>,
     /// Trees that this commit makes visible; older snapshots must not see them.
     pub(crate) attached: Vec<TreeId>,
-    /// The reads of a serializable transaction.
-    pub(crate) validation: Option<Box<Validation>>,
+    /// The serializable transaction that must still be allowed to commit.
+    pub(crate) validation: Option<MemberId>,
     /// Gets the commit's LSN inside the sequencer, and so before its batch is sealed.
     pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
     /// Whether its writes to the catalog, if any, are known to be only statistics.
@@ -276,14 +276,13 @@ impl Sequencer {
         commit.trees.iter().any(|tree| tree.tree == self.catalog_tree).then_some(change)
     }
 
-    /// Refuses a commit that would revive a dropped tree, or that is serializable and has read what has changed since.
+    /// Refuses a commit that would revive a dropped tree, or that is serializable and could close a cycle.
     pub(super) fn validate(&self, inner: &Inner, commit: &Commit) -> Result<(), SequencerError> {
         if !inner.dropped.is_empty() && commit.trees.iter().any(|tree| inner.dropped.contains(&tree.tree)) {
             let text = "could not serialize access due to concurrent drop";
             return Err(SequencerError::Refused(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)));
         }
-        let validation = commit.validation.as_ref();
-        validation.map_or(Ok(()), |reads| reads.run(&self.serializable_writes).map_err(SequencerError::Refused))
+        commit.validation.map_or(Ok(()), |id| self.serializable.prepare(id).map_err(SequencerError::Refused))
     }
 
     /// Applies the changes of a commit besides pages. It precedes the seal, after which snapshots may see the commit at any moment.
@@ -294,9 +293,7 @@ impl Sequencer {
         inner.dropped.extend(&commit.dropped);
         self.attach(&commit.attached, lsn);
         self.changed_keys.note(commit, lsn);
-        if commit.validation.is_some() {
-            self.serializable_writes.record(commit, lsn);
-        }
+        self.serializable.committed(commit, lsn);
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
             let listed = || commit.catalog_keys.as_ref().map(CatalogKeys::to_vec);

@@ -48,7 +48,7 @@ use self::recent_writes::RecentWrites;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
 use crate::log::positions::Positions;
 use crate::log::shipper::{CANNOT_WRITE, Group, Shipper};
-use crate::serializable::WriteHistory;
+use crate::serializable::Tracker;
 
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
 pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
@@ -90,7 +90,7 @@ pub(crate) struct Sequencer {
     last_attached: AtomicU64,
     /// Keys written to trees that have columnar copies.
     pub(crate) changed_keys: ChangedKeys,
-    pub(crate) serializable_writes: WriteHistory,
+    pub(crate) serializable: Arc<Tracker>,
 }
 
 /// State protected by the sequencer's lock.
@@ -187,6 +187,7 @@ impl Sequencer {
         clock: WallClock,
     ) -> Self {
         let end = positions.applied();
+        let serializable = Arc::new(Tracker::new(positions.clone()));
         let inner = Inner {
             encoder: BatchEncoder::new(end, PART_LIMIT_BYTES),
             spare: Vec::with_capacity(GROUP_BUFFER_BYTES),
@@ -220,7 +221,7 @@ impl Sequencer {
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),
             changed_keys: ChangedKeys::default(),
-            serializable_writes: WriteHistory::new(end),
+            serializable,
         }
     }
 

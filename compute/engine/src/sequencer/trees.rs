@@ -6,8 +6,8 @@
 use alluvium_base::error::Result;
 use alluvium_storage::btree::{self, PageWriter, Prepared, Reclaimed};
 use alluvium_storage::bulk::BulkTree;
-use alluvium_storage::page::meta;
 use alluvium_storage::page::pending_frees::PendingFree;
+use alluvium_storage::page::{meta, safe_snapshot};
 use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
@@ -84,6 +84,18 @@ impl Sequencer {
     /// The first batch of a new branch.
     pub(crate) fn initialize(&self) -> Result<Lsn> {
         Ok(self.upkeep_batch(|writer| meta::initialize(writer))?.1)
+    }
+
+    /// Brings the row of the safe snapshot up to date, and returns an LSN that holds it.
+    pub(crate) fn publish_safe_snapshot(&self) -> Result<Lsn> {
+        let (_, lsn) = self.upkeep_batch(|writer| {
+            self.serializable.publish::<SequencerError>(|snapshot| {
+                let rows = [(safe_snapshot::KEY.to_vec(), snapshot.map(safe_snapshot::encode))];
+                let prepared = self.prepare_upkeep(writer, &rows)?;
+                btree::apply_sorted(writer, &prepared, pairs(&rows))
+            })
+        })?;
+        Ok(lsn)
     }
 
     /// A tree that nothing leads to yet: an empty root, named in the tree of pending frees. Its page number was never

@@ -1,148 +1,234 @@
-//! [`WriteHistory`]: the writes of recent serializable commits, in log order.
+//! [`History`]: the reads and writes of committed transactions that running ones may conflict with.
+//!
+//! They are recorded by key, by tree and for the whole branch. When memory is short, the oldest records of the finer levels are
+//! dropped, and questions about that time are answered by the next level.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use alluvium_storage::{Lsn, TreeId};
-use parking_lot::Mutex;
+use alluvium_storage::Lsn;
 
-use super::ReadSet;
-use crate::sequencer::Commit;
-use crate::transaction::TreeWrites;
+use super::footprint::{Footprint, Target};
+use super::key_map::{ENTRY_BYTES, KeyMap, Span};
 
-/// Memory of the writes that are known by key.
-const LIMIT_BYTES: usize = 64 << 20;
-/// The cost of an entry besides its writes: mostly the first node of their map.
-const ENTRY_BYTES: usize = 640;
-/// Entries added between two searches for the oldest snapshot.
-const TRIM_EVERY: usize = 256;
-/// Trees whose last forgotten write is remembered.
-const SUMMARY_TREES: usize = 8192;
+/// The memory beyond which records are dropped although they may be needed.
+pub(super) const LIMIT_BYTES: usize = 32 << 20;
+/// The memory below which no sweep is made.
+const SWEEP_FROM_BYTES: usize = 256 << 10;
+/// The memory of a tree besides its entries.
+const TREE_BYTES: usize = 1024;
+/// The length of a list of commits at which its older half is merged.
+pub(super) const LIST_LIMIT: usize = 1024;
+/// The written keys that are examined for one range. A range with more counts as the whole tree.
+pub(super) const RANGE_LIMIT_KEYS: usize = 16_384;
 
-/// The writes of one commit to one tree.
-#[derive(Clone)]
-struct Entry {
-    lsn: Lsn,
-    tree: TreeId,
-    /// `None`: any key. The writes were on disk, or the tree was created or dropped.
-    writes: Option<Arc<TreeWrites>>,
-    bytes: usize,
+/// A summary of one or more commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Commits {
+    pub(super) first: Lsn,
+    last: Lsn,
+    /// The last one that had a conflict out, or zero.
+    last_pivot: Lsn,
+    /// The earliest commit that one of them had a conflict out to.
+    pub(super) conflict_out: Option<Lsn>,
 }
 
-/// See the module. Nothing is dropped without a trace: an entry becomes part of the summary, and the summary part of the floor.
-pub(crate) struct WriteHistory(Mutex<State>);
-
-struct State {
-    entries: VecDeque<Entry>,
-    bytes: usize,
-    added: usize,
-    /// The last write to each tree that has left `entries`.
-    summary: BTreeMap<TreeId, Lsn>,
-    /// Any tree may have been written up to here.
-    floor: Lsn,
-}
-
-impl WriteHistory {
-    /// A history that knows nothing about commits up to `start`.
-    pub(crate) fn new(start: Lsn) -> Self {
-        Self(Mutex::new(State { entries: VecDeque::new(), bytes: 0, added: 0, summary: BTreeMap::new(), floor: start }))
+impl Commits {
+    pub(super) fn one(lsn: Lsn, conflict_out: Option<Lsn>) -> Self {
+        Self { first: lsn, last: lsn, last_pivot: conflict_out.map_or(Lsn::ZERO, |_| lsn), conflict_out }
     }
 
-    /// Adds a commit. Called by the sequencer's holder.
-    pub(crate) fn record(&self, commit: &Commit, lsn: Lsn) {
-        let written = commit.trees.iter().map(|tree| (tree.tree, tree.writes.shared(), tree.bytes));
-        let replaced = commit.dropped.iter().chain(&commit.attached).map(|tree| (*tree, None, 0));
-        let mut state = self.0.lock();
-        for (tree, writes, bytes) in written.chain(replaced) {
-            let bytes = ENTRY_BYTES + bytes;
-            state.entries.push_back(Entry { lsn, tree, writes, bytes });
-            state.bytes += bytes;
-            state.added += 1;
+    fn merge(self, other: Self) -> Self {
+        Self {
+            first: self.first.min(other.first),
+            last: self.last.max(other.last),
+            last_pivot: self.last_pivot.max(other.last_pivot),
+            conflict_out: self.conflict_out.into_iter().chain(other.conflict_out).min(),
+        }
+    }
+}
+
+/// Commits in log order.
+#[derive(Default)]
+struct CommitList(Vec<Commits>);
+
+impl CommitList {
+    /// Adds the newest commit once, and returns the growth in bytes.
+    fn push(&mut self, commit: Commits) -> usize {
+        let before = self.bytes();
+        if self.0.len() == LIST_LIMIT {
+            self.0[0] = self.0[..LIST_LIMIT / 2].iter().copied().fold(self.0[0], Commits::merge);
+            self.0.drain(1..LIST_LIMIT / 2);
+        }
+        if self.0.capacity() == 0 {
+            self.0.reserve_exact(1);
+        }
+        if self.0.last() != Some(&commit) {
+            self.0.push(commit);
+        }
+        self.bytes() - before
+    }
+
+    fn after(&self, lsn: Lsn) -> Option<Commits> {
+        let later = self.0.iter().rev().take_while(|commits| commits.last > lsn);
+        let clipped = later.map(|commits| Commits {
+            first: commits.first.max(lsn.advance(1)),
+            conflict_out: commits.conflict_out.filter(|_| commits.last_pivot > lsn),
+            ..*commits
+        });
+        clipped.reduce(Commits::merge)
+    }
+
+    /// Drops the commits up to `floor`, and returns whether any are left.
+    fn forget(&mut self, floor: Lsn) -> bool {
+        self.0.retain(|commits| commits.last > floor);
+        self.0.shrink_to_fit();
+        !self.0.is_empty()
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.capacity() * size_of::<Commits>()
+    }
+}
+
+/// The accesses to any key of a tree, or of the branch.
+#[derive(Default)]
+struct Summary {
+    writes: CommitList,
+    /// The highest position of a reader.
+    read: Lsn,
+}
+
+#[derive(Default)]
+struct TreeHistory {
+    summary: Summary,
+    /// The highest position of a reader of each key.
+    reads: KeyMap<Lsn>,
+    writes: BTreeMap<Box<[u8]>, CommitList>,
+    /// Commits that count as writes of every key.
+    whole_writes: CommitList,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct History {
+    summary: Summary,
+    trees: BTreeMap<Target, TreeHistory>,
+    /// Records by key are complete above this.
+    keys_floor: Lsn,
+    /// Records by tree are complete above this.
+    trees_floor: Lsn,
+    /// The highest position of a reader that counts as having read everything.
+    read_all: Lsn,
+    bytes: usize,
+    /// The value of `bytes` after the last sweep.
+    swept_bytes: usize,
+}
+
+impl History {
+    fn tree(&mut self, target: Target) -> &mut TreeHistory {
+        self.trees.entry(target).or_insert_with(|| {
+            self.bytes += TREE_BYTES;
+            TreeHistory::default()
+        })
+    }
+
+    /// Adds the writes of the newest commit.
+    pub(super) fn add_writes(&mut self, writes: &Footprint, commit: Commits) {
+        self.summary.writes.push(commit);
+        for (target, span) in writes.spans() {
+            let tree = self.tree(target);
+            let mut added = tree.summary.writes.push(commit);
+            added += match span {
+                Span::Key(key) => ENTRY_BYTES + key.len() + tree.writes.entry(key.into()).or_default().push(commit),
+                Span::Range(..) => tree.whole_writes.push(commit),
+            };
+            self.bytes += added;
         }
     }
 
-    /// Summarizes the entries that every snapshot shows, and the oldest ones beyond the limit. Called after each serializable commit.
-    pub(crate) fn trim(&self, oldest_snapshot: impl FnOnce() -> Lsn) {
-        {
-            let mut state = self.0.lock();
-            if state.added < TRIM_EVERY && state.bytes <= LIMIT_BYTES {
+    /// Adds the reads of a committed transaction with its position.
+    pub(super) fn add_reads(&mut self, reads: &Footprint, position: Lsn) {
+        self.summary.read = self.summary.read.max(position);
+        for (target, span) in reads.spans() {
+            let tree = self.tree(target);
+            let before = tree.reads.bytes();
+            tree.summary.read = tree.summary.read.max(position);
+            tree.reads.raise(span, position);
+            let after = tree.reads.bytes();
+            self.bytes = self.bytes + after - before;
+        }
+    }
+
+    /// Makes the readers of a dropped tree readers of everything. If it was an index, writers of its table would miss them.
+    pub(super) fn widen_reads(&mut self, target: Target) {
+        if let Some(tree) = self.trees.get(&target) {
+            self.read_all = self.read_all.max(tree.summary.read);
+        }
+    }
+
+    /// The commits after `lsn` that have, or may have, written to a span.
+    pub(super) fn writes_after(&self, target: Target, span: Span<'_>, lsn: Lsn) -> Option<Commits> {
+        if lsn < self.trees_floor {
+            return self.summary.writes.after(lsn);
+        }
+        let tree = self.trees.get(&target)?;
+        if lsn >= self.keys_floor && span != Span::ALL {
+            let mut lists = tree.writes.range::<[u8], _>(span.bounds()).map(|(_, list)| list);
+            let examined = lists.by_ref().take(RANGE_LIMIT_KEYS).chain([&tree.whole_writes]);
+            let found = examined.filter_map(|list| list.after(lsn)).reduce(Commits::merge);
+            if lists.next().is_none() {
+                return found;
+            }
+        }
+        tree.summary.writes.after(lsn)
+    }
+
+    /// Whether a transaction with at least this position has, or may have, read from a span.
+    pub(super) fn has_reader(&self, target: Target, span: Span<'_>, position: Lsn) -> bool {
+        if position <= self.trees_floor.max(self.read_all) {
+            return self.summary.read >= position;
+        }
+        self.trees.get(&target).is_some_and(|tree| {
+            tree.summary.read >= position && (position <= self.keys_floor || tree.reads.reaches(span, position))
+        })
+    }
+
+    /// Whether the memory has doubled since the last sweep.
+    pub(super) fn needs_sweep(&self) -> bool {
+        self.bytes > SWEEP_FROM_BYTES.max(2 * self.swept_bytes)
+    }
+
+    /// Drops the records up to the oldest snapshot, and then the oldest ones beyond half of the limit.
+    pub(super) fn sweep(&mut self, oldest_snapshot: Lsn) {
+        let newest = self.summary.writes.0.last().map_or(Lsn::ZERO, |commits| commits.last).max(self.summary.read);
+        let halfway = |floor: Lsn| floor.advance(newest.0.saturating_sub(floor.0).div_ceil(2));
+        self.trees_floor = self.trees_floor.max(oldest_snapshot);
+        loop {
+            self.keys_floor = self.keys_floor.max(self.trees_floor);
+            let (trees_bytes, keys_bytes) = self.forget();
+            self.bytes = trees_bytes + keys_bytes;
+            if self.bytes <= LIMIT_BYTES / 2 {
+                self.swept_bytes = self.bytes;
                 return;
             }
-            state.added = 0;
-        }
-        let oldest = oldest_snapshot();
-        // Freed after the lock, which the sequencer's holder may be waiting for.
-        let mut removed = Vec::new();
-        let state = &mut *self.0.lock();
-        while (state.bytes > LIMIT_BYTES || state.entries.front().is_some_and(|entry| entry.lsn <= oldest))
-            && let Some(entry) = state.entries.pop_front()
-        {
-            state.bytes -= entry.bytes;
-            state.summary.insert(entry.tree, entry.lsn);
-            removed.push(entry);
-        }
-        if state.summary.len() > SUMMARY_TREES {
-            let mut lsns: Vec<Lsn> = state.summary.values().copied().collect();
-            let median = *lsns.select_nth_unstable(state.summary.len() / 2).1;
-            state.summary.retain(|_, lsn| *lsn > median);
-            state.floor = state.floor.max(median);
+            let floor = if keys_bytes > trees_bytes { &mut self.keys_floor } else { &mut self.trees_floor };
+            *floor = halfway(*floor);
         }
     }
 
-    /// The LSN up to which no commit after `after` has written to `reads`; `None` if one has, or may have.
-    pub(super) fn validate(&self, reads: &ReadSet, after: Lsn) -> Option<Lsn> {
-        let entries: Vec<Entry> = {
-            let state = self.0.lock();
-            let is_summarized = |tree| state.floor > after || state.summary.get(&tree).is_some_and(|lsn| *lsn > after);
-            if reads.trees().any(is_summarized) {
-                return None;
-            }
-            state.after(after).cloned().collect()
-        };
-        let conflicts = entries.iter().any(|entry| reads.conflicts(entry.tree, entry.writes.as_deref()));
-        (!conflicts).then(|| entries.last().map_or(after, |entry| entry.lsn))
-    }
-
-    /// Whether a commit after `after` is known to have written a key.
-    pub(crate) fn has_written(&self, tree: TreeId, key: &[u8], after: Lsn) -> bool {
-        let wrote =
-            |entry: &Entry| entry.tree == tree && entry.writes.as_ref().is_some_and(|all| all.contains_key(key));
-        self.0.lock().after(after).any(wrote)
-    }
-}
-
-impl State {
-    fn after(&self, lsn: Lsn) -> impl Iterator<Item = &Entry> {
-        self.entries.range(self.entries.partition_point(|entry| entry.lsn <= lsn)..)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use alluvium_storage::PageNo;
-
-    use super::*;
-
-    #[test]
-    fn forgotten_commits_still_refuse_older_snapshots() {
-        let tree = |number: usize| TreeId(PageNo(number as u64));
-        let history = WriteHistory::new(Lsn(0));
-        let validates = |number: usize, snapshot: usize| {
-            let mut reads = ReadSet::default();
-            reads.add_key(tree(number), b"a");
-            history.validate(&reads, Lsn(snapshot as u64)).is_some()
-        };
-        let drop_trees = |numbers: std::ops::Range<usize>| {
-            for number in numbers {
-                history.record(&Commit { dropped: vec![tree(number)], ..Commit::default() }, Lsn(number as u64));
-            }
-            history.trim(|| Lsn::MAX);
-            assert!(history.0.lock().entries.is_empty());
-        };
-        drop_trees(1..TRIM_EVERY + 1);
-        assert!(!validates(5, 4) && validates(5, 5) && validates(0, 0));
-        drop_trees(TRIM_EVERY + 1..SUMMARY_TREES + 2);
-        assert!(history.0.lock().summary.len() <= SUMMARY_TREES / 2);
-        assert!(!validates(5, 4) && !validates(0, 0) && validates(0, SUMMARY_TREES));
+    /// Drops the records up to the floors, and returns the bytes of those left by tree and by key.
+    fn forget(&mut self) -> (usize, usize) {
+        let (trees_floor, keys_floor) = (self.trees_floor, self.keys_floor);
+        self.trees.retain(|_, tree| tree.summary.writes.forget(trees_floor) || tree.summary.read > trees_floor);
+        let (mut trees_bytes, mut keys_bytes) = (0, 0);
+        for tree in self.trees.values_mut() {
+            tree.reads.forget(keys_floor);
+            tree.whole_writes.forget(keys_floor);
+            tree.writes.retain(|_, list| list.forget(keys_floor));
+            trees_bytes += TREE_BYTES + tree.summary.writes.bytes();
+            keys_bytes += tree.reads.bytes() + tree.whole_writes.bytes();
+            keys_bytes += tree.writes.iter().map(|(key, list)| ENTRY_BYTES + key.len() + list.bytes()).sum::<usize>();
+        }
+        (trees_bytes, keys_bytes)
     }
 }

@@ -1,43 +1,92 @@
-//! [`RecordingCursor`]: a scan that enters its range in a read set.
+//! [`RecordingCursor`]: a scan that records the range that it has passed.
+//!
+//! The range is recorded at the first row, and when the scan ends or is dropped, so the rows beyond a LIMIT do not count. A read may
+//! be recorded at any time before the commit. A scan that is still open then counts whole.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor};
-use alluvium_storage::TreeId;
-use parking_lot::Mutex;
+use alluvium_storage::{Lsn, TreeId};
 
-use super::read_set::{ReadSet, successor};
+use super::{Participant, Span, Target};
 
-/// The whole range counts as read while the cursor exists. One that is dropped on a row, as under a LIMIT, gives up the rest.
+/// A scan of the keys from `lower` on and below `upper`.
+pub(super) struct Scan {
+    tree: TreeId,
+    at: Lsn,
+    lower: Vec<u8>,
+    upper: Option<Vec<u8>>,
+    direction: Direction,
+}
+
+/// The smallest key above `key`.
+fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+impl Scan {
+    /// Records the range up to the row at `reached`, or all of it.
+    pub(super) fn record(&self, participant: &Participant, reached: Option<&[u8]>) -> Result<()> {
+        let end = reached.filter(|_| self.direction == Direction::Forward).map(successor);
+        let lower = reached.filter(|_| self.direction == Direction::Backward).unwrap_or(&self.lower);
+        let upper = end.as_deref().or(self.upper.as_deref());
+        if upper.is_some_and(|upper| upper <= lower) {
+            return Ok(());
+        }
+        participant.read(Target::Rows(self.tree), Span::Range(lower, upper), self.at)
+    }
+}
+
+/// See the module.
 pub(crate) struct RecordingCursor<C: Cursor> {
     cursor: C,
-    reads: Arc<Mutex<ReadSet>>,
-    tree: TreeId,
-    /// The number of its range in `reads`.
-    range: usize,
-    direction: Direction,
+    participant: Arc<Participant>,
+    scan: Arc<Scan>,
+    number: u64,
     is_on_row: bool,
 }
 
 impl<C: Cursor> RecordingCursor<C> {
+    /// Opens a scan of a tree as of an LSN.
     pub(crate) fn new(
-        reads: Arc<Mutex<ReadSet>>,
-        tree: TreeId,
+        participant: Arc<Participant>,
+        (tree, at): (TreeId, Lsn),
         range: KeyRange,
         direction: Direction,
         open: impl FnOnce(KeyRange) -> C,
     ) -> Self {
-        let number = reads.lock().add_range(tree, &range);
-        Self { cursor: open(range), reads, tree, range: number, direction, is_on_row: false }
+        let lower = match &range.lower {
+            Bound::Included(key) => key.to_vec(),
+            Bound::Excluded(key) => successor(key),
+            Bound::Unbounded => Vec::new(),
+        };
+        let upper = match &range.upper {
+            Bound::Included(key) => Some(successor(key)),
+            Bound::Excluded(key) => Some(key.to_vec()),
+            Bound::Unbounded => None,
+        };
+        let scan = Arc::new(Scan { tree, at, lower, upper, direction });
+        let number = participant.open_scan(scan.clone());
+        Self { cursor: open(range), participant, scan, number, is_on_row: false }
+    }
+
+    fn record(&self) -> Result<()> {
+        self.scan.record(&self.participant, self.is_on_row.then(|| self.cursor.key()))
     }
 }
 
 impl<C: Cursor> Cursor for RecordingCursor<C> {
     fn advance(&mut self) -> Result<bool> {
         let outcome = self.cursor.advance();
-        self.is_on_row = matches!(outcome, Ok(true));
-        outcome
+        let was_on_row = std::mem::replace(&mut self.is_on_row, matches!(outcome, Ok(true)));
+        let recorded = match (was_on_row, self.is_on_row) {
+            (true, true) => return outcome,
+            (false, true) => self.record(),
+            (_, false) => self.participant.close_scan(self.number, || self.record()),
+        };
+        outcome.and_then(|is_on_row| recorded.map(|()| is_on_row))
     }
 
     fn key(&self) -> &[u8] {
@@ -55,15 +104,9 @@ impl<C: Cursor> Cursor for RecordingCursor<C> {
 
 impl<C: Cursor> Drop for RecordingCursor<C> {
     fn drop(&mut self) {
-        if !self.is_on_row || std::thread::panicking() {
-            return;
+        if !std::thread::panicking() {
+            // A failure dooms the transaction, and its next read, write or commit reports it.
+            _ = self.participant.close_scan(self.number, || if self.is_on_row { self.record() } else { Ok(()) });
         }
-        let (mut reads, key) = (self.reads.lock(), self.cursor.key());
-        let Some(range) = reads.range_mut(self.tree, self.range) else { return };
-        match self.direction {
-            Direction::Forward => range.upper = Some(successor(key)),
-            Direction::Backward => range.lower = key.into(),
-        }
-        reads.charge(self.tree, key.len());
     }
 }

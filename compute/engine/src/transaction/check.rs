@@ -12,8 +12,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::PageProblem;
 use alluvium_pageserver::client::PageError;
 use alluvium_storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
-use alluvium_storage::page::Page;
 use alluvium_storage::page::pending_frees::PendingFree;
+use alluvium_storage::page::{Page, safe_snapshot};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use crate::cache::{CacheError, PageCache};
@@ -176,6 +176,7 @@ pub(super) fn check_pages(
                 }
             }
             Ok(PendingFree::Dropped { tree }) => visit(tree, &mut space, &mut found)?,
+            Err(_) if cursor.key() == safe_snapshot::KEY && safe_snapshot::decode(cursor.value()).is_ok() => {}
             Err(error) => {
                 let problem = format!("cannot read the list of pages waiting to be freed: {error}");
                 found(PageProblem {

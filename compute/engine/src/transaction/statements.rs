@@ -15,8 +15,8 @@ pub(super) struct Open {
     /// `None`: the transaction's own registration stands for it.
     pub(super) registration: Option<Snapshot>,
     pub(super) writes: bool,
-    /// Its snapshot is the newest state, not the transaction's.
-    pub(super) is_at_newest: bool,
+    /// Its reads count under SERIALIZABLE. Most statements at the newest LSN rely on locks instead.
+    pub(super) records_reads: bool,
     /// An older statement that may write is open.
     pub(super) is_nested: bool,
     /// The state to return to if it is discarded.

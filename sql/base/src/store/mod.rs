@@ -44,7 +44,7 @@ pub enum IsolationLevel {
     ReadUncommitted,
     /// One snapshot for the transaction; 40001 on a row changed since.
     RepeatableRead,
-    /// REPEATABLE READ, and 40001 at the commit of a writer when another serializable transaction has changed what it read.
+    /// REPEATABLE READ, and 40001 where the dependencies among serializable transactions could form a cycle.
     Serializable,
 }
 
@@ -301,6 +301,9 @@ pub trait Transaction: Statements + Send + Sync {
     /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
     /// reaches it is told by the first read.
     fn read_at(&self, lsn: Lsn) -> Result<()>;
+    /// Gives a read-only serializable transaction without a snapshot one at which it cannot fail; does nothing for any other. Waits
+    /// until there is one that holds all commits so far on a primary, or those up to `at_least` on a replica.
+    fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()>;
     /// [`Transaction::read_at`] for a transaction whose trees are those of that LSN. It writes nothing, temporary tables included.
     fn read_history(&self, lsn: Lsn) -> Result<()> {
         Err(SqlError::unsupported(format!("reading a store without history as of {lsn}")))

@@ -83,6 +83,7 @@ pub trait Statements {
     }
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
+    fn record_reads(&self, id: StatementId);
     fn lock_row(
         &self,
         id: StatementId,
@@ -271,6 +272,11 @@ impl Statement {
     /// Records for SERIALIZABLE that the statement reads a tree's rows from a copy, such as its columns. All rows count as read.
     pub fn note_read_of_copy(&self, tree: TreeId) {
         self.transaction.note_read_of_copy(self.id, tree);
+    }
+
+    /// Makes the reads of a statement that has just begun at the newest snapshot count under SERIALIZABLE, like those of any other.
+    pub fn record_reads(&self) {
+        self.transaction.record_reads(self.id);
     }
 
     /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns what became of the row since

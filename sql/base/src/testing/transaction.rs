@@ -207,6 +207,9 @@ impl Statements for MemoryTransaction {
         Ok(Box::new(MemoryCursor::new(Arc::clone(&self.shared), tree, state.snapshot(id)?, range, direction, own)))
     }
 
+    // This store validates only the reads at the transaction's snapshot.
+    fn record_reads(&self, _: StatementId) {}
+
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
         self.note_read(id, tree, || KeyRange::ALL);
     }
@@ -301,6 +304,11 @@ impl Transaction for MemoryTransaction {
 
     fn commit_lsn(&self) -> Arc<std::sync::OnceLock<Lsn>> {
         Arc::clone(&self.commit_lsn)
+    }
+
+    // The order of commits is a serial order here, so every snapshot is safe.
+    fn take_safe_snapshot(&self, _: Lsn) -> Result<()> {
+        Ok(())
     }
 
     fn allow_temporary_writes(&self) {

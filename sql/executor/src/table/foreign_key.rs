@@ -387,7 +387,8 @@ impl KeyPlace<'_> {
     /// Whether a row has the key now, which was not added after the snapshot of a REPEATABLE READ transaction. The key lock is held.
     pub fn is_visible(&self, transaction: &dyn Transaction) -> Result<bool> {
         let Some((tree, key)) = &self.0 else { return Ok(false) };
-        Ok(transaction.get_latest(*tree, key)?.is_some() && transaction.snapshot_has(*tree, key)? != Some(false))
+        // The snapshot comes first: SERIALIZABLE records the absence of a key there.
+        Ok(transaction.snapshot_has(*tree, key)? != Some(false) && transaction.get_latest(*tree, key)?.is_some())
     }
 
     /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.

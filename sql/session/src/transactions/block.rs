@@ -32,6 +32,7 @@ pub(crate) struct Open {
     subtransactions: usize,
     /// Whether a statement has run: the isolation level is fixed from then on.
     started: bool,
+    is_serializable: bool,
 }
 
 impl Block {
@@ -109,6 +110,9 @@ impl Session {
             self.follow_as_of(is_started)?;
         }
         let open = self.block.open().expect("neither idle nor failed");
+        if open.is_serializable && !open.started {
+            self.context.defer_snapshot(&*open.runner.transaction, self.deferrable)?;
+        }
         open.started = true;
         Ok(&open.runner)
     }
@@ -168,7 +172,8 @@ impl Session {
         let transaction = self.context.server.store.begin(options, self.context.interrupt.clone())?;
         self.context.begin_transaction(transaction.clone());
         let runner = Runner { context: self.context.clone(), transaction };
-        Ok(Open { runner, savepoints: Vec::new(), subtransactions: 0, started: false })
+        let is_serializable = options.isolation == IsolationLevel::Serializable;
+        Ok(Open { runner, savepoints: Vec::new(), subtransactions: 0, started: false, is_serializable })
     }
 
     /// BEGIN.
@@ -262,7 +267,7 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         open.started = true;
-        self.context.import_snapshot(name, &open.runner.transaction)
+        self.context.import_snapshot(name, &open.runner.transaction, self.deferrable == Some(true))
     }
 
     /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.

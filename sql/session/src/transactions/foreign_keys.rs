@@ -106,6 +106,10 @@ impl Runner {
         // REPEATABLE READ would return to the snapshot of the transaction.
         let newest = newest || !transaction.options().isolation.is_by_statement();
         let statement = transaction.begin(if newest { StatementMode::WriteAtNewest } else { StatementMode::Write })?;
+        // The search for rows that refer to a missing key can find only the transaction's own.
+        if !key.missing {
+            statement.record_reads();
+        }
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {

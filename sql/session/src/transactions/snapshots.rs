@@ -1,5 +1,5 @@
 //! Snapshots shared between sessions: `pg_export_snapshot` and SET TRANSACTION SNAPSHOT, with which parallel workers of pg_dump
-//! read the same state.
+//! read the same state. Also the wait for a safe snapshot.
 //!
 //! A snapshot is an LSN, and is named after it. It can be imported only while the exporting transaction is open: otherwise any role
 //! could read rows that were changed before it was given their table.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::Transaction;
+use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
 use alluvium_catalog::Oid;
 use alluvium_storage::Lsn;
 use alluvium_types::Datum;
@@ -21,8 +21,8 @@ use crate::SessionContext;
 /// Different snapshots that one transaction may export.
 const MAX_EXPORTS: usize = 1024;
 
-/// The snapshots that open transactions have exported, by database and process number.
-pub(crate) type ExportedSnapshots = Mutex<HashMap<(Oid, u32), BTreeSet<Lsn>>>;
+/// The snapshots that open transactions have exported, with their options, by database and process number.
+pub(crate) type ExportedSnapshots = Mutex<HashMap<(Oid, u32), (TransactionOptions, BTreeSet<Lsn>)>>;
 
 impl SessionContext {
     /// Exports the running statement's snapshot, and returns its name.
@@ -35,12 +35,13 @@ impl SessionContext {
         }
         let lsn = transaction.retain_snapshot()?;
         let mut exported = self.server.exported_snapshots.lock();
-        let own = exported.entry((self.database, self.activity.process)).or_default();
+        let (options, own) = exported.entry((self.database, self.activity.process)).or_default();
         if own.len() == MAX_EXPORTS {
             let message = format!("cannot export more than {MAX_EXPORTS} snapshots in a transaction");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         own.insert(lsn);
+        *options = transaction.options();
         self.has_exported.store(true, Ordering::Relaxed);
         Ok(Datum::text(snapshot_name(lsn)))
     }
@@ -53,14 +54,20 @@ impl SessionContext {
     }
 
     /// Makes a transaction read at an exported snapshot; 22023 when there is none of this name.
-    pub(crate) fn import_snapshot(&self, name: &str, transaction: &Arc<dyn Transaction>) -> Result<()> {
+    pub(crate) fn import_snapshot(
+        &self,
+        name: &str,
+        transaction: &Arc<dyn Transaction>,
+        is_deferrable: bool,
+    ) -> Result<()> {
         let invalid =
             || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""));
         let lsn = parse_snapshot_name(name).ok_or_else(invalid)?;
         // Held until the importer protects the snapshot itself.
         let exported = self.server.exported_snapshots.lock();
-        let exporters = exported.iter().filter(|(_, snapshots)| snapshots.contains(&lsn));
-        let databases: Vec<Oid> = exporters.map(|((database, _), _)| *database).collect();
+        let exporters = exported.iter().filter(|(_, (_, snapshots))| snapshots.contains(&lsn));
+        let (databases, sources): (Vec<Oid>, Vec<TransactionOptions>) =
+            exporters.map(|((database, _), (options, _))| (*database, *options)).unzip();
         if databases.is_empty() {
             return Err(invalid().with_hint("The exporting transaction must still be open, on the same server."));
         }
@@ -68,10 +75,48 @@ impl SessionContext {
             let message = "cannot import a snapshot from a different database";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        check_serializable_import(transaction.options(), is_deferrable, &sources)?;
         transaction.read_at(lsn)?;
         drop(exported);
         self.pin_catalog(transaction)
     }
+
+    /// Waits for the safe snapshot that DEFERRABLE or `alluvium.read_after` asks of a serializable transaction. It precedes the first
+    /// table lock, for which the awaited transactions might wait in turn.
+    #[cold]
+    pub(crate) fn defer_snapshot(&self, transaction: &dyn Transaction, deferrable: Option<bool>) -> Result<()> {
+        if !transaction.options().read_only {
+            return Ok(());
+        }
+        let (store, settings) = (&self.server.store, self.settings.lock());
+        let is_deferrable = deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
+        let read_after = if store.is_standby() { settings.typed().read_after } else { Lsn::ZERO };
+        drop(settings);
+        let at_least = if is_deferrable { read_after.max(store.durable_lsn()) } else { read_after };
+        if at_least == Lsn::ZERO { Ok(()) } else { transaction.take_safe_snapshot(at_least) }
+    }
+}
+
+/// 0A000 if none of the exporting transactions has kept what a serializable importer needs.
+fn check_serializable_import(
+    importer: TransactionOptions,
+    is_deferrable: bool,
+    sources: &[TransactionOptions],
+) -> Result<()> {
+    if importer.isolation != IsolationLevel::Serializable {
+        return Ok(());
+    }
+    let mut sources = sources.iter().filter(|source| source.isolation == IsolationLevel::Serializable).peekable();
+    let message = if sources.peek().is_none() {
+        "a serializable transaction cannot import a snapshot from a non-serializable transaction"
+    } else if !importer.read_only && sources.all(|source| source.read_only) {
+        "a non-read-only serializable transaction cannot import a snapshot from a read-only transaction"
+    } else if importer.read_only && is_deferrable {
+        "a snapshot-importing transaction must not be READ ONLY DEFERRABLE"
+    } else {
+        return Ok(());
+    };
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
 /// As PostgreSQL's look: two numbers in hexadecimal and a count.

@@ -34,7 +34,7 @@ use crate::engine::Engine;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
-use crate::serializable::ReadSet;
+use crate::serializable::Participant;
 use crate::transaction::snapshot::Snapshot;
 
 /// See the module.
@@ -60,8 +60,8 @@ pub(crate) struct EngineTransaction {
     undurable_snapshot: AtomicU64,
     /// The LSN that the newest statement's snapshot must hold, which is taken at its first read; 0: it has been taken.
     unsettled: AtomicU64,
-    /// Present under SERIALIZABLE, unless the transaction began read-only.
-    reads: Option<Arc<Mutex<ReadSet>>>,
+    /// Present under SERIALIZABLE.
+    serializable: Option<Arc<Participant>>,
     shared: Arc<Shared>,
 }
 
@@ -98,7 +98,8 @@ impl EngineTransaction {
             may_read_undurable: AtomicBool::new(false),
             undurable_snapshot: AtomicU64::new(0),
             unsettled: AtomicU64::new(0),
-            reads: (options.isolation == IsolationLevel::Serializable && !options.read_only).then(Arc::default),
+            serializable: (options.isolation == IsolationLevel::Serializable)
+                .then(|| Participant::new(engine.sequencer.serializable.clone(), interrupt.process())),
             shared: Arc::new(Shared { interrupt, state: Mutex::new(state) }),
             engine,
         })
@@ -182,6 +183,9 @@ impl EngineTransaction {
     /// The end of everything but the commit itself, which ends at `committed`.
     fn finish(&self, state: &mut State, committed: Option<Lsn>) {
         state.finished = true;
+        if let Some(participant) = &self.serializable {
+            participant.leave();
+        }
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         self.unsettled.store(0, Ordering::Release);
@@ -254,7 +258,7 @@ impl EngineTransaction {
             trees.push(CommitTree::new(Writes::of_memory(tree, rows)));
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
-        let (validation, lsn) = (self.validation(state), self.commit_lsn.get().cloned());
+        let (validation, lsn) = (self.validation(), self.commit_lsn.get().cloned());
         let catalog = trees.iter().find(|writes| writes.tree == alluvium_storage::page::meta::CATALOG_TREE);
         let keeps_schema =
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
@@ -277,8 +281,8 @@ impl EngineTransaction {
 
     /// In one go within the sequencer, or, if there is much of it, mostly outside.
     fn commit_assembled(&self, commit: &Commit) -> Result<Lsn> {
-        if let Some(validation) = &commit.validation {
-            validation.run(&self.engine.sequencer.serializable_writes)?;
+        if let Some(participant) = &self.serializable {
+            self.begin_serializable_commit(participant, commit)?;
         }
         self.engine.commit_gate.pass(commit)?;
         if !large::is_large(&self.engine, commit)?
@@ -349,9 +353,16 @@ impl Transaction for EngineTransaction {
         if state.finished {
             return Err(over());
         }
+        if let Some(participant) = self.serializable.as_ref().filter(|_| self.engine.standby.is_none()) {
+            participant.join_at(self.role(&state), lsn)?;
+        }
         state.transaction_snapshot = Some(lsn);
         self.snapshot.set(lsn);
         Ok(())
+    }
+
+    fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()> {
+        self.serializable.as_ref().map_or(Ok(()), |participant| self.wait_for_safe_snapshot(participant, at_least))
     }
 
     fn read_history(&self, lsn: Lsn) -> Result<()> {
@@ -402,8 +413,8 @@ impl Transaction for EngineTransaction {
             Some(Some(at)) => read::get_at(&self.engine.cache, tree, key, at),
             None => {
                 let found = read::get_newest(&self.engine.sequencer, tree, key)?;
-                if let Some(reads) = self.reads.as_ref().filter(|_| found.is_some()) {
-                    self.note_existing(reads, tree, key)?;
+                if let Some(participant) = self.serializable.as_ref().filter(|_| found.is_some()) {
+                    self.note_existing(participant, tree, key)?;
                 }
                 Ok(found)
             }
@@ -411,7 +422,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>> {
-        self.transaction_snapshot()?.map_or(Ok(None), |snapshot| self.had_key(tree, key, snapshot))
+        self.transaction_snapshot()?.map_or(Ok(None), |snapshot| self.check_key(tree, key, snapshot))
     }
 
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
@@ -636,6 +647,7 @@ impl Transaction for EngineTransaction {
         }
         let Trees { created, dropped, adopted } = &state.trees;
         if state.overlay.is_empty() && created.is_empty() && dropped.is_empty() && adopted.is_empty() {
+            self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
             // What it was shown under locks must last, too.
             return Ok(self.undurable());
@@ -645,8 +657,9 @@ impl Transaction for EngineTransaction {
         let loaded = state.trees.loaded_rows();
         let (commit, reclaim) = self.assemble(&mut state, &suspended);
         if commit.trees.is_empty() {
-            self.finish(&mut state, None);
             self.engine.reclaim_later(reclaim);
+            self.commit_reads(&mut state)?;
+            self.finish(&mut state, None);
             return Ok(self.undurable());
         }
         let outcome = self.commit_assembled(&commit);
@@ -658,7 +671,7 @@ impl Transaction for EngineTransaction {
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();
-        if self.reads.is_some() {
+        if self.serializable.is_some() {
             self.end_serializable(&outcome);
         }
         match outcome {

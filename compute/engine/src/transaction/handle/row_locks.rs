@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 use super::{EngineTransaction, State, over};
 use crate::lock::{Acquired, LockModes, LockName};
+use crate::serializable::Span;
 use crate::transaction::moved_rows::Location;
 use crate::transaction::read::{self, Since};
 
@@ -43,8 +44,8 @@ impl EngineTransaction {
                 return Ok(Some(LockedRow::Unchanged));
             }
             // The lock may be released by ROLLBACK TO, after the row was read under it.
-            if let Some(reads) = self.read_set(&state, id).filter(|_| is_bound) {
-                reads.lock().add_key(tree, key);
+            if is_bound {
+                self.note_read(&state, id, tree, Span::Key(key))?;
             }
             let snapshot = state.transaction_snapshot.filter(|_| is_bound).unwrap_or(statement.snapshot);
             (snapshot, state.overlay.visible(id, tree, key)?.is_some())
@@ -54,7 +55,10 @@ impl EngineTransaction {
             Some(false) => Ok(Some(LockedRow::Skipped)),
             // Written by an earlier statement, so locked since then.
             Some(true) if is_written => Ok(Some(LockedRow::Unchanged)),
-            Some(true) => self.locked_row(tree, key, snapshot, is_bound).map(Some),
+            Some(true) => self
+                .locked_row(tree, key, snapshot, is_bound)
+                .map(Some)
+                .inspect_err(|error| self.note_lock_failure(error)),
         }
     }
 

@@ -1,54 +1,174 @@
-//! The recording of a serializable transaction's reads, for [`crate::serializable`].
+//! The snapshot, reads, writes and commit of a serializable transaction, for [`crate::serializable`].
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlState};
-use alluvium_base::store::StatementId;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::{StatementId, Transaction};
+use alluvium_storage::page::safe_snapshot;
 use alluvium_storage::{Lsn, TreeId};
-use parking_lot::Mutex;
 
-use super::{EngineTransaction, State};
-use crate::serializable::{ReadSet, Validation, conflict};
+use super::{EngineTransaction, State, over};
+use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
+use crate::sequencer::Commit;
+use crate::serializable::{MemberId, Participant, Role, Span, Target};
+use crate::threads;
+use crate::transaction::read;
 
 impl EngineTransaction {
-    /// The read set in which a statement's reads belong, if any. Statements at the newest LSN rely on locks instead.
-    #[inline]
-    pub(super) fn read_set(&self, state: &State, id: StatementId) -> Option<&Arc<Mutex<ReadSet>>> {
-        self.reads.as_ref().filter(|_| state.statements.get(id).is_ok_and(|open| !open.is_at_newest))
+    /// The role with which the transaction joins. SET TRANSACTION READ ONLY ends with an earlier savepoint.
+    pub(super) fn role(&self, state: &State) -> Role {
+        let stays_read_only = self.options.read_only || self.options().read_only && state.savepoint_marks.is_empty();
+        if stays_read_only { Role::Reader } else { Role::Writer }
     }
 
-    /// Records a key that was found in the newest state. If the transaction had read it before a later commit wrote it, the failure is
-    /// raised now: an application that looked before it inserted expects 40001, not a violation of uniqueness.
-    #[cold]
-    pub(super) fn note_existing(&self, reads: &Mutex<ReadSet>, tree: TreeId, key: &[u8]) -> Result<()> {
-        let snapshot = self.shared.state.lock().transaction_snapshot;
-        let history = &self.engine.sequencer.serializable_writes;
-        // The history is searched under a lock that the sequencer needs, so the read set is asked first.
-        let has_read = reads.lock().has_read(tree, key);
-        if has_read && snapshot.is_some_and(|snapshot| history.has_written(tree, key, snapshot)) {
-            return Err(conflict("during write"));
+    /// [`EngineTransaction::role`], unless the transaction has its snapshot.
+    fn role_before_snapshot(&self) -> Result<Option<Role>> {
+        let state = self.shared.state.lock();
+        if state.finished {
+            return Err(over());
         }
-        reads.lock().add_existing(tree, key);
+        Ok(state.transaction_snapshot.is_none().then(|| self.role(&state)))
+    }
+
+    /// Precedes each statement. The first one joins the tracker, or takes a safe snapshot on a replica.
+    #[cold]
+    pub(super) fn join_serializable(&self, participant: &Participant) -> Result<()> {
+        if self.engine.standby.is_some() {
+            return self.wait_for_safe_snapshot(participant, Lsn::ZERO);
+        }
+        if let Some(role) = self.role_before_snapshot()?
+            && participant.join(role, &self.shared.interrupt)?
+        {
+            self.engine.block_durable(self.engine.positions.applied())?;
+        }
         Ok(())
     }
 
-    /// The validation of the commit; `None` below SERIALIZABLE.
-    pub(super) fn validation(&self, state: &State) -> Option<Box<Validation>> {
-        let reads = std::mem::take(&mut *self.reads.as_ref()?.lock());
-        let snapshot = state.transaction_snapshot.unwrap_or_else(|| self.engine.positions.durable());
-        Some(Box::new(Validation::new(reads, snapshot)))
+    /// See [`Transaction::take_safe_snapshot`].
+    pub(super) fn wait_for_safe_snapshot(&self, participant: &Participant, at_least: Lsn) -> Result<()> {
+        if self.role_before_snapshot()? != Some(Role::Reader) {
+            return Ok(());
+        }
+        let is_primary = self.engine.standby.is_none();
+        let at_least = if is_primary { self.engine.positions.applied() } else { at_least };
+        self.engine.block_durable(at_least)?;
+        let mut snapshot = self.safe_snapshot()?;
+        while snapshot < at_least {
+            let _wait = waiting(Wait::Lock);
+            blocking(|| threads::sleep(INTERRUPT_POLL));
+            self.shared.interrupt.check()?;
+            snapshot = self.safe_snapshot()?;
+        }
+        self.engine.block_durable(snapshot)?;
+        if is_primary {
+            participant.join_at(Role::SafeReader, snapshot)?;
+        }
+        self.snapshot.set(snapshot);
+        self.shared.state.lock().transaction_snapshot = Some(snapshot);
+        Ok(())
+    }
+
+    /// The newest safe snapshot that this compute knows.
+    fn safe_snapshot(&self) -> Result<Lsn> {
+        let engine = &self.engine;
+        if engine.standby.is_none() {
+            return Ok(engine.sequencer.serializable.safe_snapshot());
+        }
+        let newest = engine.positions.durable();
+        self.snapshot.set(newest);
+        let row = read::get_at(&engine.cache, engine.sequencer.pending_frees_tree, safe_snapshot::KEY, newest)?;
+        row.map_or(Ok(newest), |value| safe_snapshot::decode(&value))
+            .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot read the safe snapshot: {error}")))
+    }
+
+    /// The recorder of a statement's reads from a tree, if they count, and the LSN of these reads.
+    #[inline]
+    pub(super) fn recorder(&self, state: &State, id: StatementId, tree: TreeId) -> Option<(&Arc<Participant>, Lsn)> {
+        let participant = self.serializable.as_ref().filter(|participant| participant.is_tracked())?;
+        let open = state.statements.get(id).ok()?;
+        (open.records_reads && state.trees.own(tree).is_none()).then_some((participant, open.snapshot))
+    }
+
+    /// Records a statement's read.
+    #[inline]
+    pub(super) fn note_read(&self, state: &State, id: StatementId, tree: TreeId, span: Span<'_>) -> Result<()> {
+        let Some((participant, at)) = self.recorder(state, id, tree) else { return Ok(()) };
+        participant.read(Target::Rows(tree), span, at)
+    }
+
+    /// Records the write of a key.
+    #[inline]
+    pub(super) fn note_write(&self, tree: TreeId, key: &[u8], deletes: bool) -> Result<()> {
+        match &self.serializable {
+            Some(participant) if !self.is_own_tree(tree) => participant.write(tree, Span::Key(key), deletes),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes the failure of a row lock.
+    #[cold]
+    pub(super) fn note_lock_failure(&self, error: &SqlError) {
+        if let Some(participant) = &self.serializable
+            && error.state() == SqlState::SERIALIZATION_FAILURE
+        {
+            participant.note_write_conflict();
+        }
+    }
+
+    /// Records a key that a check has found in the newest state.
+    #[cold]
+    pub(super) fn note_existing(&self, participant: &Participant, tree: TreeId, key: &[u8]) -> Result<()> {
+        let Some(snapshot) = self.transaction_snapshot()?.filter(|_| participant.is_tracked()) else { return Ok(()) };
+        participant.read(Target::Existence(tree), Span::Key(key), snapshot)?;
+        if participant.has_conflict_out() && self.had_key(tree, key, snapshot)? == Some(false) {
+            participant.collide(tree, key)?;
+        }
+        Ok(())
+    }
+
+    /// [`EngineTransaction::had_key`] for a check, which records the absence of the key.
+    pub(super) fn check_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
+        let found = self.had_key(tree, key, snapshot)?;
+        if let Some(participant) = &self.serializable
+            && participant.is_tracked()
+            && found == Some(false)
+        {
+            participant.read(Target::Rows(tree), Span::Key(key), snapshot)?;
+        }
+        Ok(found)
+    }
+
+    /// The serializable writer that the sequencer must validate.
+    pub(super) fn validation(&self) -> Option<MemberId> {
+        self.serializable.as_ref()?.writer()
+    }
+
+    /// Commits the reads of a transaction that has written nothing, or rolls it back.
+    #[inline]
+    pub(super) fn commit_reads(&self, state: &mut State) -> Result<()> {
+        let Some(participant) = &self.serializable else { return Ok(()) };
+        participant.commit_reads().inspect_err(|_| self.abort(state))
+    }
+
+    /// Precedes the commit of a transaction that has written.
+    #[cold]
+    pub(super) fn begin_serializable_commit(&self, participant: &Participant, commit: &Commit) -> Result<()> {
+        if commit.validation.is_none() {
+            return participant.commit_reads();
+        }
+        commit.dropped.iter().chain(&commit.attached).try_for_each(|tree| participant.write(*tree, Span::ALL, true))?;
+        if participant.begin_commit()? {
+            self.engine.sequencer.publish_safe_snapshot()?;
+        }
+        Ok(())
     }
 
     /// Follows the commit of a serializable writer, once its locks are released.
     pub(super) fn end_serializable(&self, outcome: &Result<Lsn>) {
-        let engine = &self.engine;
-        match outcome {
-            Ok(_) => engine.sequencer.serializable_writes.trim(|| engine.cache.oldest_snapshot()),
-            // A retry would fail again until its snapshot shows the other commit. The refusal stands however the wait ends.
-            Err(error) if error.state() == SqlState::SERIALIZATION_FAILURE => {
-                _ = engine.block_durable(engine.positions.applied());
-            }
-            Err(_) => {}
+        // A retry would fail again until its snapshot shows the other commit. The refusal stands however the wait ends.
+        if outcome.as_ref().is_err_and(|error| error.state() == SqlState::SERIALIZATION_FAILURE) {
+            _ = self.engine.block_durable(self.engine.positions.applied());
         }
     }
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
-use crate::serializable::RecordingCursor;
+use crate::serializable::{RecordingCursor, Span};
 use crate::transaction::check::check_pages;
 use crate::transaction::cursor::{self, MergeCursor};
 use crate::transaction::hinted_read::get_near;
@@ -101,11 +101,9 @@ impl EngineTransaction {
         self.settle()?;
         let state = self.shared.state.lock();
         let at = self.base_of(&state, id, tree)?;
+        self.note_read(&state, id, tree, Span::Key(key))?;
         if let Some(write) = state.overlay.visible(id, tree, key)? {
             return Ok(Source::Known(write.value().cloned()));
-        }
-        if let Some(reads) = self.read_set(&state, id) {
-            reads.lock().add_key(tree, key);
         }
         Ok(at.map_or(Source::Known(None), Source::Pages))
     }
@@ -127,6 +125,9 @@ impl Statements for EngineTransaction {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId> {
         // An enclosing statement must not get a later snapshot than this one.
         self.settle()?;
+        if let Some(participant) = &self.serializable {
+            self.join_serializable(participant)?;
+        }
         let at_newest = mode == StatementMode::WriteAtNewest;
         if at_newest {
             self.engine.block_durable(self.engine.positions.applied())?;
@@ -167,6 +168,11 @@ impl Statements for EngineTransaction {
         if read_committed && !at_newest && builds_on > snapshot.0 {
             self.unsettled.store(builds_on, Ordering::Release);
         }
+        if let Some(participant) = &self.serializable
+            && let Some(snapshot) = state.transaction_snapshot
+        {
+            participant.set_snapshot(snapshot);
+        }
         let (id, mark) = (state.overlay.begin_statement(), state.mark());
         let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());
         state.statements.push(Open {
@@ -174,7 +180,7 @@ impl Statements for EngineTransaction {
             snapshot,
             registration,
             writes,
-            is_at_newest: at_newest,
+            records_reads: !at_newest,
             is_nested,
             mark,
             users: 1,
@@ -232,9 +238,9 @@ impl Statements for EngineTransaction {
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.settle()?;
-        let (at, overlay, reads) = {
+        let (at, overlay, recorder) = {
             let state = self.shared.state.lock();
-            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.read_set(&state, id))
+            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.recorder(&state, id, tree))
         };
         let overlay = overlay.map(|writes| {
             let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
@@ -243,15 +249,22 @@ impl Statements for EngineTransaction {
         let overlay = overlay.transpose()?;
         let interrupt = self.shared.interrupt.clone();
         let open = |range| MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt);
-        Ok(match reads {
+        Ok(match recorder {
             None => Box::new(open(range)),
-            Some(reads) => Box::new(RecordingCursor::new(reads.clone(), tree, range, direction, open)),
+            Some((participant, at)) => {
+                Box::new(RecordingCursor::new(participant.clone(), (tree, at), range, direction, open))
+            }
         })
     }
 
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
-        if let Some(reads) = self.read_set(&self.shared.state.lock(), id) {
-            reads.lock().add_tree(tree);
+        // A failure dooms the transaction, and its next read, write or commit reports it.
+        _ = self.note_read(&self.shared.state.lock(), id, tree, Span::ALL);
+    }
+
+    fn record_reads(&self, id: StatementId) {
+        if let Some(open) = self.shared.state.lock().statements.newest().filter(|open| open.id == id) {
+            open.records_reads = true;
         }
     }
 
@@ -298,6 +311,7 @@ impl Statements for EngineTransaction {
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
         self.check_writable()?;
         alluvium_storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
+        self.note_write(tree, key, value.is_none())?;
         let state = &mut *self.shared.state.lock();
         if self.begin_write(state, id)? {
             state.overlay.note_nested_write(id, tree, key)?;
@@ -309,6 +323,7 @@ impl Statements for EngineTransaction {
         self.check_writable()?;
         for (key, value) in &rows {
             alluvium_storage::btree::check_limits(key, Some(value)).map_err(tree_error)?;
+            self.note_write(tree, key, false)?;
         }
         let state = &mut *self.shared.state.lock();
         if self.begin_write(state, id)? {

@@ -1,0 +1,87 @@
+//! [`Admission`]: turns in which one serializable transaction runs alone.
+//!
+//! A long transaction can be the pivot between short ones in every attempt. After some failures in a row, the next transaction of its
+//! session gets a turn: new writers wait before their snapshots, and it takes its own when the running ones have ended. It then has no
+//! conflict out, and cannot fail. These waits are unknown to deadlock detection, so they end after a time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::conflicts::MemberId;
+
+/// The failures in a row that earn a turn.
+pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
+/// The length of a turn, in failed attempts. Up to half of it is spent waiting for running writers.
+const TURN_ATTEMPTS: u32 = 4;
+pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(100);
+pub(super) const LONGEST_TURN: Duration = Duration::from_secs(10);
+/// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
+pub(super) const SESSION_LIMIT: usize = 16_384;
+
+#[derive(Default)]
+struct Failures {
+    count: u32,
+    longest: Duration,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Admission {
+    /// By process number.
+    failures: BTreeMap<u32, Failures>,
+    /// The holder of the turn, and its end.
+    turn: Option<(MemberId, Instant)>,
+    is_requested: bool,
+}
+
+impl Admission {
+    /// Whether the session's last transaction has failed.
+    pub(super) fn is_retry(&self, process: u32) -> bool {
+        self.failures.contains_key(&process)
+    }
+
+    /// Whether the session has earned a turn.
+    pub(super) fn is_starving(&self, process: u32) -> bool {
+        self.failures.get(&process).is_some_and(|failures| failures.count >= FAILURES_BEFORE_TURN)
+    }
+
+    /// Whether a turn is running.
+    pub(super) fn is_closed(&self, now: Instant) -> bool {
+        self.turn.is_some_and(|(_, end)| now < end)
+    }
+
+    /// Gives the next writer a short turn, whose snapshot is a safe one.
+    pub(super) fn request_turn(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Begins a turn if one is due, and returns its length.
+    pub(super) fn begin_turn(&mut self, id: MemberId, process: u32, now: Instant) -> Option<Duration> {
+        if self.is_closed(now) || !(self.is_requested || self.is_starving(process)) {
+            return None;
+        }
+        let earned = if self.is_starving(process) { self.failures.remove(&process) } else { None };
+        let length = (earned.unwrap_or_default().longest * TURN_ATTEMPTS).clamp(SHORTEST_TURN, LONGEST_TURN);
+        (self.turn, self.is_requested) = (Some((id, now + length)), false);
+        Some(length)
+    }
+
+    /// Notes the end of a transaction, with its duration if it failed. Returns whether it held the turn.
+    pub(super) fn end(&mut self, id: MemberId, process: u32, failed_after: Option<Duration>) -> bool {
+        let held_turn = self.turn.take_if(|(holder, _)| *holder == id).is_some();
+        // Process 0 is no session. A turn's duration may include its client's waits for that very turn.
+        match failed_after.filter(|_| process != 0 && !held_turn) {
+            Some(duration) => {
+                let failures = self.failures.entry(process).or_default();
+                *failures = Failures { count: failures.count + 1, longest: failures.longest.max(duration) };
+                if self.failures.len() > SESSION_LIMIT {
+                    self.failures.pop_first();
+                }
+            }
+            None => _ = self.failures.remove(&process),
+        }
+        held_turn
+    }
+}

@@ -1,0 +1,293 @@
+//! [`Conflicts`]: the running serializable transactions, and the search for dangerous structures.
+//!
+//! No graph is stored. A writer knows the earliest commit that it has a conflict out to. It is a pivot if a transaction whose
+//! *position* is at or above that commit has read what it wrote. Each of these three facts is checked against the other two when it
+//! arises, so a commit has only to check that it is not doomed.
+
+use std::collections::BTreeMap;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::{Lsn, TreeId};
+
+use super::footprint::{Footprint, Target};
+use super::history::{Commits, History};
+use super::key_map::Span;
+use super::safe_snapshots::SafeSnapshots;
+
+/// The memory for reads, and again for writes, that is divided among the running transactions.
+const FOOTPRINTS_BYTES: usize = 64 << 20;
+/// The least and the most of it for one transaction.
+const FOOTPRINT_LIMITS_BYTES: (usize, usize) = (64 << 10, 4 << 20);
+
+/// The number of a serializable transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct MemberId(pub(super) u64);
+
+/// The parts that a transaction can have in a dangerous structure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Any: it may write.
+    Writer,
+    /// Only the reader's: it is declared read-only.
+    Reader,
+    /// None: it is read-only at a safe snapshot.
+    SafeReader,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// On its way to the sequencer.
+    Committing,
+    /// Its batch may be being applied from this LSN on. Only the sequencer's holder can still doom it.
+    Prepared(Lsn),
+    /// With its position.
+    Committed(Lsn),
+}
+
+struct Member {
+    role: Role,
+    phase: Phase,
+    /// A lower bound until [`Conflicts::set_snapshot`].
+    snapshot: Lsn,
+    /// It will not commit, so its reads do not count.
+    is_doomed: bool,
+    reads: Footprint,
+    writes: Footprint,
+}
+
+impl Member {
+    /// The last commit that can be the first of a dangerous structure with this reader: its own, or its snapshot if it only reads.
+    fn position(&self) -> Lsn {
+        match (self.phase, self.role) {
+            (Phase::Committed(position), _) => position,
+            (_, Role::Writer) => Lsn::MAX,
+            _ => self.snapshot,
+        }
+    }
+
+    fn may_write(&self) -> bool {
+        self.role == Role::Writer && !matches!(self.phase, Phase::Committed(_))
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Conflicts {
+    members: BTreeMap<MemberId, Member>,
+    /// For uncommitted writers, the earliest commit that each has a conflict out to.
+    conflicts_out: BTreeMap<MemberId, Lsn>,
+    history: History,
+    pub(super) safe: SafeSnapshots,
+}
+
+impl Conflicts {
+    /// Adds a transaction whose snapshot will not be below `snapshot`.
+    pub(super) fn join(&mut self, id: MemberId, role: Role, snapshot: Lsn) {
+        let (reads, writes) = (Footprint::default(), Footprint::default());
+        self.members.insert(id, Member { role, phase: Phase::Running, snapshot, is_doomed: false, reads, writes });
+    }
+
+    /// The role of a transaction that imports a snapshot. `None`: no running one has kept the records that it needs.
+    pub(super) fn imported_role(&self, role: Role, snapshot: Lsn) -> Option<Role> {
+        let mut sources = self.members.values().filter(|member| member.snapshot == snapshot);
+        let source = sources.find(|member| role != Role::Writer || member.may_write())?;
+        Some(if source.role == Role::SafeReader { Role::SafeReader } else { role })
+    }
+
+    /// Sets a member's snapshot, and returns its final role.
+    pub(super) fn set_snapshot(&mut self, id: MemberId, snapshot: Lsn, durable: Lsn) -> Role {
+        if self.member(id).role == Role::Reader && self.safe.last_commit() <= self.horizon(durable).min(snapshot) {
+            self.member(id).role = Role::SafeReader;
+        }
+        let member = self.member(id);
+        member.snapshot = snapshot;
+        member.role
+    }
+
+    /// The lowest snapshot of a running or future writer.
+    pub(super) fn horizon(&self, durable: Lsn) -> Lsn {
+        self.members.values().filter(|member| member.may_write()).map(|member| member.snapshot).fold(durable, Lsn::min)
+    }
+
+    pub(super) fn has_writers(&self) -> bool {
+        self.members.values().any(Member::may_write)
+    }
+
+    /// Whether a writer is between [`Conflicts::begin_commit`] and its commit.
+    pub(super) fn has_committers(&self) -> bool {
+        self.members.values().any(|member| matches!(member.phase, Phase::Committing | Phase::Prepared(_)))
+    }
+
+    pub(super) fn has_conflict_out(&self, id: MemberId) -> bool {
+        self.conflicts_out.contains_key(&id)
+    }
+
+    /// Records a read of the state at `at`.
+    pub(super) fn read(&mut self, id: MemberId, target: Target, span: Span<'_>, at: Lsn) -> Result<()> {
+        let limit_bytes = self.footprint_limit_bytes();
+        let member = self.undoomed(id, "conflict out checking")?;
+        member.reads.add(target, span, limit_bytes);
+        let (position, may_write) = (member.position(), member.may_write());
+        if let Some(commits) = self.history.writes_after(target, span, at) {
+            if commits.conflict_out.is_some_and(|first| first <= position) {
+                return Err(self.doom(id, "conflict out to a pivot, during read"));
+            }
+            if may_write && self.add_conflict_out(id, commits.first) {
+                return Err(self.doom(id, "identification as a pivot, during read"));
+            }
+        }
+        let others = self.conflicts_out.iter().filter(|(other, first)| **other != id && **first <= position);
+        let pivots: Vec<MemberId> =
+            others.map(|(other, _)| *other).filter(|other| self.members[other].writes.overlaps(target, span)).collect();
+        let is_prepared = |pivot: &Member| !pivot.is_doomed && matches!(pivot.phase, Phase::Prepared(_));
+        if pivots.iter().any(|pivot| is_prepared(&self.members[pivot])) {
+            return Err(self.doom(id, "conflict out to a pivot, during read"));
+        }
+        for pivot in pivots {
+            self.member(pivot).is_doomed = true;
+        }
+        Ok(())
+    }
+
+    /// Records a write. It counts even if it is rolled back to a savepoint.
+    pub(super) fn write(&mut self, id: MemberId, target: Target, span: Span<'_>) -> Result<()> {
+        let limit_bytes = self.footprint_limit_bytes();
+        self.undoomed(id, "conflict in checking")?.writes.add(target, span, limit_bytes);
+        self.check_write(id, target, span)
+    }
+
+    /// Handles a duplicate key that the member's snapshot lacks. Transactions that both looked before they inserted expect 40001,
+    /// not 23505. If only this one looked, it gets 23505 as in PostgreSQL, but has seen two states and must not commit.
+    pub(super) fn collide(&mut self, id: MemberId, tree: TreeId, key: &[u8]) -> Result<()> {
+        let (target, span) = (Target::Rows(tree), Span::Key(key));
+        let snapshot = self.undoomed(id, "conflict in checking")?.snapshot;
+        self.check_write(id, target, span)?;
+        if self.history.writes_after(target, span, snapshot).is_some() {
+            let member = self.member(id);
+            member.is_doomed = member.reads.overlaps(target, span);
+        }
+        Ok(())
+    }
+
+    /// Commits a member that has written nothing.
+    pub(super) fn commit_reads(&mut self, id: MemberId) -> Result<()> {
+        let member = self.undoomed(id, "commit attempt")?;
+        member.phase = Phase::Committed(member.snapshot);
+        self.conflicts_out.remove(&id);
+        Ok(())
+    }
+
+    /// Notes that a writer is about to enter the sequencer.
+    pub(super) fn begin_commit(&mut self, id: MemberId) -> Result<()> {
+        self.undoomed(id, "commit attempt")?.phase = Phase::Committing;
+        Ok(())
+    }
+
+    /// Allows a batch that begins at `start`. The sequencer's holder calls it before each attempt.
+    pub(super) fn prepare(&mut self, id: MemberId, start: Lsn) -> Result<()> {
+        self.undoomed(id, "commit attempt")?.phase = Phase::Prepared(start);
+        Ok(())
+    }
+
+    /// Commits a prepared writer, and dooms the members that this makes pivots.
+    pub(super) fn commit(&mut self, id: MemberId, end: Lsn) {
+        let conflict_out = self.conflicts_out.remove(&id);
+        let member = self.member(id);
+        let Phase::Prepared(start) = member.phase else { panic!("{id:?} commits in phase {:?}", member.phase) };
+        if start == end {
+            // An empty batch has changed nothing, and has no LSN of its own.
+            member.phase = Phase::Committed(member.snapshot);
+            return;
+        }
+        member.phase = Phase::Committed(end);
+        let writes = std::mem::take(&mut member.writes);
+        self.history.add_writes(&writes, Commits::one(end, conflict_out));
+        self.safe.add_commit(start, end, conflict_out);
+        let readers = self.members.iter().filter(|(other, member)| {
+            member.may_write() && !self.has_conflict_out(**other) && writes.intersects(&member.reads)
+        });
+        let readers: Vec<MemberId> = readers.map(|(other, _)| *other).collect();
+        for reader in readers {
+            if self.add_conflict_out(reader, end) {
+                self.member(reader).is_doomed = true;
+            }
+        }
+    }
+
+    /// Notes that a transaction of any level has dropped a tree.
+    pub(super) fn drop_tree(&mut self, tree: TreeId) {
+        self.history.widen_reads(Target::Rows(tree));
+    }
+
+    /// Removes a member, and returns whether it was doomed.
+    pub(super) fn leave(&mut self, id: MemberId, durable: Lsn) -> bool {
+        let member = self.members.remove(&id).expect("a member leaves once");
+        self.conflicts_out.remove(&id);
+        if let Phase::Committed(position) = member.phase
+            && position > self.horizon(durable)
+        {
+            self.history.add_reads(&member.reads, position);
+        }
+        if self.history.needs_sweep() {
+            let tracked = self.members.values().filter(|member| member.role != Role::SafeReader);
+            self.history.sweep(tracked.map(|member| member.snapshot).fold(durable, Lsn::min));
+        }
+        member.is_doomed
+    }
+
+    /// Notes a writer's conflict out to a commit, and returns whether that makes it a pivot.
+    fn add_conflict_out(&mut self, id: MemberId, first: Lsn) -> bool {
+        if self.conflicts_out.get(&id).is_some_and(|known| *known <= first) {
+            return false;
+        }
+        self.conflicts_out.insert(id, first);
+        let writes = &self.members[&id].writes;
+        !writes.is_empty()
+            && (self.reads_of_others(id, first).any(|reads| writes.intersects(reads))
+                || writes.spans().any(|(target, span)| self.history.has_reader(target, span, first)))
+    }
+
+    /// Fails if a write to the span makes the member a pivot.
+    fn check_write(&mut self, id: MemberId, target: Target, span: Span<'_>) -> Result<()> {
+        let Some(&first) = self.conflicts_out.get(&id) else { return Ok(()) };
+        let is_read = self.history.has_reader(target, span, first)
+            || self.reads_of_others(id, first).any(|reads| reads.overlaps(target, span));
+        if is_read { Err(self.doom(id, "identification as a pivot, during write")) } else { Ok(()) }
+    }
+
+    /// The reads of the other members whose position is at least `first`.
+    fn reads_of_others(&self, id: MemberId, first: Lsn) -> impl Iterator<Item = &Footprint> {
+        let others = self.members.iter().filter(move |(other, _)| **other != id).map(|(_, member)| member);
+        others.filter(move |member| !member.is_doomed && member.position() >= first).map(|member| &member.reads)
+    }
+
+    fn footprint_limit_bytes(&self) -> usize {
+        (FOOTPRINTS_BYTES / self.members.len().max(1)).clamp(FOOTPRINT_LIMITS_BYTES.0, FOOTPRINT_LIMITS_BYTES.1)
+    }
+
+    fn member(&mut self, id: MemberId) -> &mut Member {
+        self.members.get_mut(&id).expect("the transaction is a member")
+    }
+
+    fn undoomed(&mut self, id: MemberId, during: &str) -> Result<&mut Member> {
+        match self.members.get_mut(&id) {
+            Some(member) if member.is_doomed => Err(failure(&format!("identification as a pivot, during {during}"))),
+            Some(member) => Ok(member),
+            None => Err(SqlError::new(SqlState::INVALID_TRANSACTION_STATE, "the transaction has ended")),
+        }
+    }
+
+    fn doom(&mut self, id: MemberId, reason: &str) -> SqlError {
+        self.member(id).is_doomed = true;
+        failure(reason)
+    }
+}
+
+#[cold]
+fn failure(reason: &str) -> SqlError {
+    let text = "could not serialize access due to read/write dependencies among transactions";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+        .with_detail(format!("Reason code: Canceled on {reason}."))
+        .with_hint("The transaction might succeed if retried.")
+}

@@ -1,0 +1,62 @@
+//! [`Footprint`]: the keys that one transaction has read, or has written.
+
+use std::collections::BTreeMap;
+
+use alluvium_storage::TreeId;
+
+use super::key_map::{ENTRY_BYTES, KeyMap, Span};
+
+/// The property of a tree's rows that is read or written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Target {
+    /// Their values, or their absence.
+    Rows(TreeId),
+    /// Only that they exist: the finding of a uniqueness or foreign-key check. Only a deletion writes it.
+    Existence(TreeId),
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Footprint {
+    targets: BTreeMap<Target, KeyMap<bool>>,
+    bytes: usize,
+}
+
+impl Footprint {
+    /// Adds a span. Beyond `limit_bytes` and one entry for each target, the largest targets count whole.
+    pub(super) fn add(&mut self, target: Target, span: Span<'_>, limit_bytes: usize) {
+        let keys = self.targets.entry(target).or_default();
+        self.bytes -= keys.bytes();
+        keys.raise(span, true);
+        self.bytes += keys.bytes();
+        while self.bytes > limit_bytes + self.targets.len() * ENTRY_BYTES
+            && let Some(largest) = self.targets.values_mut().max_by_key(|keys| keys.bytes())
+        {
+            self.bytes -= std::mem::take(largest).bytes();
+            largest.raise(Span::ALL, true);
+            self.bytes += largest.bytes();
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.targets.is_empty()
+    }
+
+    /// Whether it has a key of the span.
+    pub(super) fn overlaps(&self, target: Target, span: Span<'_>) -> bool {
+        self.targets.get(&target).is_some_and(|keys| keys.reaches(span, true))
+    }
+
+    /// Whether both have a key in common.
+    pub(super) fn intersects(&self, other: &Self) -> bool {
+        self.targets.iter().any(|(target, ours)| {
+            let Some(theirs) = other.targets.get(target) else { return false };
+            let (small, large) = if ours.bytes() <= theirs.bytes() { (ours, theirs) } else { (theirs, ours) };
+            small.spans().any(|span| large.reaches(span, true))
+        })
+    }
+
+    pub(super) fn spans(&self) -> impl Iterator<Item = (Target, Span<'_>)> {
+        self.targets.iter().flat_map(|(target, keys)| keys.spans().map(move |span| (*target, span)))
+    }
+}

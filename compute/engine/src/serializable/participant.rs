@@ -1,0 +1,187 @@
+//! [`Participant`]: one serializable transaction's handle of the [`Tracker`].
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_storage::{Lsn, TreeId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::admission::LONGEST_TURN;
+use super::recording_cursor::Scan;
+use super::{MemberId, Role, Span, Target, Tracker};
+
+/// See the module. On a replica it never joins, and records nothing.
+pub(crate) struct Participant {
+    tracker: Arc<Tracker>,
+    id: MemberId,
+    process: u32,
+    joined_at: OnceLock<Instant>,
+    /// Set with the snapshot.
+    role: OnceLock<Role>,
+    has_write_conflict: AtomicBool,
+    /// The scans that have not been recorded to their end, by number.
+    scans: Mutex<BTreeMap<u64, Arc<Scan>>>,
+    next_scan: AtomicU64,
+}
+
+impl Participant {
+    /// `process` is the number of the session, or 0.
+    pub(crate) fn new(tracker: Arc<Tracker>, process: u32) -> Arc<Self> {
+        Arc::new(Self {
+            id: tracker.next_id(),
+            tracker,
+            process,
+            joined_at: OnceLock::new(),
+            role: OnceLock::new(),
+            has_write_conflict: AtomicBool::new(false),
+            scans: Mutex::default(),
+            next_scan: AtomicU64::new(0),
+        })
+    }
+
+    /// Joins before the snapshot is taken, after any wait for a turn. Returns whether the snapshot should hold all applied commits,
+    /// because it follows a failure or a wait that one of them may have caused.
+    pub(crate) fn join(&self, role: Role, interrupt: &Interrupt) -> Result<bool> {
+        if self.joined_at.get().is_some() {
+            return Ok(false);
+        }
+        let (tracker, asked_at) = (&self.tracker, Instant::now());
+        let (mut drain_until, mut has_waited) = (None::<Instant>, false);
+        let is_retry = tracker.wait_until(interrupt, |state| {
+            let now = Instant::now();
+            let takes_turns = role == Role::Writer || state.admission.is_starving(self.process);
+            if takes_turns && drain_until.is_none() {
+                if state.admission.is_closed(now) && now < asked_at + LONGEST_TURN {
+                    has_waited = true;
+                    return None;
+                }
+                drain_until = state.admission.begin_turn(self.id, self.process, now).map(|length| now + length / 2);
+            }
+            if drain_until.is_some_and(|end| now < end) && state.conflicts.has_writers() {
+                return None;
+            }
+            // Read under the mutex, so that no horizon has been above it.
+            state.conflicts.join(self.id, role, tracker.positions.durable());
+            self.joined_at.get_or_init(|| now);
+            Some(state.admission.is_retry(self.process))
+        });
+        if is_retry.is_err() {
+            tracker.state.lock().admission.end(self.id, self.process, None);
+        }
+        Ok(is_retry? || has_waited || drain_until.is_some())
+    }
+
+    /// Joins at a snapshot that is known to be safe, or else at that of a running transaction.
+    pub(crate) fn join_at(&self, role: Role, snapshot: Lsn) -> Result<()> {
+        let conflicts = &mut self.tracker.state.lock().conflicts;
+        let role = if role == Role::SafeReader { Some(role) } else { conflicts.imported_role(role, snapshot) };
+        let role = role.ok_or_else(|| {
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not import the requested snapshot")
+                .with_detail("The source transaction is not running anymore.")
+        })?;
+        conflicts.join(self.id, role, snapshot);
+        self.joined_at.get_or_init(Instant::now);
+        Ok(())
+    }
+
+    /// Sets the transaction's snapshot. Only the first call counts.
+    pub(crate) fn set_snapshot(&self, snapshot: Lsn) {
+        if self.joined_at.get().is_some() {
+            let durable = self.tracker.positions.durable();
+            self.role.get_or_init(|| self.tracker.state.lock().conflicts.set_snapshot(self.id, snapshot, durable));
+        }
+    }
+
+    /// Whether its reads are recorded.
+    pub(crate) fn is_tracked(&self) -> bool {
+        matches!(self.role.get(), Some(Role::Writer | Role::Reader))
+    }
+
+    /// Its number, if its writes are recorded. Those of a read-only transaction are to temporary tables.
+    pub(crate) fn writer(&self) -> Option<MemberId> {
+        (self.role.get() == Some(&Role::Writer)).then_some(self.id)
+    }
+
+    /// Records a read of the state at `at`. 40001 if the transaction cannot commit.
+    pub(crate) fn read(&self, target: Target, span: Span<'_>, at: Lsn) -> Result<()> {
+        self.tracker.state.lock().conflicts.read(self.id, target, span, at)
+    }
+
+    /// Records a write. 40001 if the transaction cannot commit.
+    pub(crate) fn write(&self, tree: TreeId, span: Span<'_>, deletes: bool) -> Result<()> {
+        let Some(id) = self.writer() else { return Ok(()) };
+        let conflicts = &mut self.tracker.state.lock().conflicts;
+        conflicts.write(id, Target::Rows(tree), span)?;
+        if deletes { conflicts.write(id, Target::Existence(tree), span) } else { Ok(()) }
+    }
+
+    /// Whether a commit has changed what it read.
+    pub(crate) fn has_conflict_out(&self) -> bool {
+        self.tracker.state.lock().conflicts.has_conflict_out(self.id)
+    }
+
+    /// Checks a duplicate key that its snapshot lacks.
+    pub(crate) fn collide(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        self.tracker.state.lock().conflicts.collide(self.id, tree, key)
+    }
+
+    /// Notes that it has failed on a row that changed after its snapshot, which counts towards a turn.
+    pub(crate) fn note_write_conflict(&self) {
+        self.has_write_conflict.store(true, Ordering::Relaxed);
+    }
+
+    /// Registers a scan, and returns its number.
+    pub(super) fn open_scan(&self, scan: Arc<Scan>) -> u64 {
+        let number = self.next_scan.fetch_add(1, Ordering::Relaxed);
+        self.scans.lock().insert(number, scan);
+        number
+    }
+
+    /// Ends a scan's registration after `record`, unless the commit has recorded it.
+    pub(super) fn close_scan(&self, number: u64, record: impl FnOnce() -> Result<()>) -> Result<()> {
+        let mut scans = self.scans.lock();
+        scans.remove(&number).map_or(Ok(()), |_| record())
+    }
+
+    fn record_open_scans(&self) -> Result<()> {
+        let scans = std::mem::take(&mut *self.scans.lock());
+        scans.values().try_for_each(|scan| scan.record(self, None))
+    }
+
+    /// Commits a transaction that has written nothing that others can read.
+    pub(crate) fn commit_reads(&self) -> Result<()> {
+        if !self.is_tracked() {
+            return Ok(());
+        }
+        self.record_open_scans()?;
+        self.tracker.state.lock().conflicts.commit_reads(self.id)
+    }
+
+    /// Begins a writer's commit, and returns whether a safe snapshot must be published before it.
+    pub(crate) fn begin_commit(&self) -> Result<bool> {
+        self.record_open_scans()?;
+        let mut state = self.tracker.state.lock();
+        state.conflicts.begin_commit(self.id)?;
+        Ok(!state.publication.exists())
+    }
+
+    /// Ends the transaction. Its reads stay on record if it has committed.
+    pub(crate) fn leave(&self) {
+        let Some(joined_at) = self.joined_at.get() else { return };
+        let mut state = self.tracker.state.lock();
+        let is_doomed = state.conflicts.leave(self.id, self.tracker.positions.durable());
+        let has_failed = is_doomed || self.has_write_conflict.load(Ordering::Relaxed);
+        let held_turn = state.admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
+        if held_turn || self.writer().is_some() && !state.conflicts.has_writers() {
+            self.tracker.ended.notify_all();
+        }
+        drop(state);
+        if is_doomed {
+            metrics::counter!("alluvium_compute_serialization_failures_total").increment(1);
+        }
+    }
+}

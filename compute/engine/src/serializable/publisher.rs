@@ -1,0 +1,132 @@
+//! [`Publisher`]: keeps the newest safe snapshot in a row that replicas read.
+//!
+//! A state without the row is safe itself. The row is written before a serializable commit, advanced in the background, and deleted when
+//! such commits have ceased. It is in the pages, so a replica knows it from its start. A new primary deletes the row that it finds: the
+//! transactions of the old one can no longer commit.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use alluvium_storage::Lsn;
+
+use super::tracker::{State, Tracker};
+use crate::engine::Engine;
+use crate::threads::{self, Thread};
+use crate::transaction::snapshot::Snapshot;
+
+/// The pause between two updates of the row.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// The longest wait for work. A simulated thread is not notified.
+const IDLE: Duration = Duration::from_secs(1);
+/// The updates without progress after which overlapping writers are interrupted by a turn.
+pub(super) const STALLED_UPDATES: u32 = 20;
+
+/// The state of the row.
+#[derive(Default)]
+pub(super) struct Publication {
+    /// The value that this primary has written.
+    value: Option<Lsn>,
+    /// The row of an earlier primary may exist.
+    is_inherited: bool,
+    /// The last serializable commit and the writers' horizon at the last update.
+    seen: (Lsn, Lsn),
+    stalled_updates: u32,
+    is_stopped: bool,
+}
+
+impl Publication {
+    /// Whether this primary's row exists.
+    pub(super) fn exists(&self) -> bool {
+        self.value.is_some()
+    }
+}
+
+impl Tracker {
+    /// Notes that an earlier primary has left the row.
+    pub(crate) fn inherit_safe_snapshot(&self) {
+        self.state.lock().publication.is_inherited = true;
+        self.wake_publisher.notify_one();
+    }
+
+    /// Calls `write` with the row's value if that has changed; `None` deletes it. Called by the sequencer's holder.
+    pub(crate) fn publish<E>(&self, write: impl FnOnce(Option<Lsn>) -> Result<(), E>) -> Result<(), E> {
+        let State { conflicts, admission, publication } = &mut *self.state.lock();
+        let (last_commit, horizon) = (conflicts.safe.last_commit(), conflicts.horizon(self.positions.durable()));
+        let is_busy = last_commit != publication.seen.0 || conflicts.has_committers();
+        let value = conflicts.safe.newest(horizon).or_else(|| is_busy.then(|| self.positions.applied()));
+        if value != publication.value || publication.is_inherited {
+            write(value)?;
+            if !publication.exists() {
+                self.wake_publisher.notify_one();
+            }
+            (publication.value, publication.is_inherited, publication.stalled_updates) = (value, false, 0);
+        } else if horizon != publication.seen.1 {
+            // A horizon that stands still belongs to one long transaction, for which a turn would wait in vain.
+            publication.stalled_updates += 1;
+            if publication.stalled_updates.is_multiple_of(STALLED_UPDATES) {
+                admission.request_turn();
+            }
+        }
+        publication.seen = (last_commit, horizon);
+        Ok(())
+    }
+
+    /// Waits until the next update is due. False: the publisher must stop.
+    fn wait_for_update(&self) -> bool {
+        let mut state = self.state.lock();
+        while !state.publication.is_stopped {
+            let has_work = state.publication.exists() || state.publication.is_inherited;
+            threads::wait_for(&self.wake_publisher, &mut state, if has_work { INTERVAL } else { IDLE });
+            if has_work {
+                break;
+            }
+        }
+        !state.publication.is_stopped
+    }
+}
+
+/// The thread. Dropping it stops it.
+pub(crate) struct Publisher {
+    tracker: Arc<Tracker>,
+    thread: Option<Thread>,
+}
+
+impl Publisher {
+    pub(crate) fn start(engine: &Arc<Engine>) -> std::io::Result<Self> {
+        let tracker = engine.sequencer.serializable.clone();
+        let (for_thread, engine) = (tracker.clone(), Arc::downgrade(engine));
+        let thread = Thread::spawn("safe-snapshots", move || run(&for_thread, &engine))?;
+        Ok(Self { tracker, thread: Some(thread) })
+    }
+}
+
+fn run(tracker: &Tracker, engine: &Weak<Engine>) {
+    let mut written = Lsn::ZERO;
+    // Page servers keep the history of registered snapshots.
+    let mut _registration: Option<Snapshot> = None;
+    while tracker.wait_for_update() {
+        let Some(engine) = engine.upgrade().filter(|engine| engine.shipper.failure().is_none()) else { return };
+        // Updates must not pile up while the log is away.
+        if written > engine.positions.durable() {
+            continue;
+        }
+        match engine.sequencer.publish_safe_snapshot() {
+            Ok(lsn) => written = lsn,
+            Err(error) => tracing::debug!(%error, "cannot publish a safe snapshot now"),
+        }
+        let value = tracker.state.lock().publication.value;
+        _registration = value.map(|lsn| engine.snapshots.register(lsn.min(engine.positions.durable())));
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.tracker.state.lock().publication.is_stopped = true;
+        self.tracker.wake_publisher.notify_all();
+        if let Some(thread) = self.thread.take()
+            && !thread.join()
+        {
+            tracing::error!("the thread that publishes safe snapshots panicked");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Each record is exact within its bounds, and errs towards a conflict beyond them.
+
+use std::ops::RangeBounds;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_storage::Lsn;
+use alluvium_storage::testing::Random;
+use tokio::time::Instant;
+
+use super::rows;
+use crate::log::positions::Positions;
+use crate::serializable::admission::{Admission, FAILURES_BEFORE_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN};
+use crate::serializable::footprint::Footprint;
+use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
+use crate::serializable::key_map::KeyMap;
+use crate::serializable::publisher::STALLED_UPDATES;
+use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
+use crate::serializable::{MemberId, Role, Span, Tracker};
+
+#[test]
+fn a_key_map_agrees_with_an_array() {
+    let (mut random, mut map, mut values) = (Random(1), KeyMap::<u64>::default(), [0u64; 16]);
+    let has = |span: Span<'_>, key: usize| RangeBounds::<[u8]>::contains(&span.bounds(), &[key as u8][..]);
+    for _ in 0..5000 {
+        let lower = [random.below(12) as u8];
+        let upper = [lower[0] + 1 + random.below(3) as u8];
+        let spans = [Span::Key(&lower), Span::Range(&lower, Some(&upper)), Span::Range(&lower, None)];
+        let (span, value) = (spans[random.below(3) as usize], 1 + random.below(4));
+        assert_eq!(map.reaches(span, value), (0..16).any(|key| has(span, key) && values[key] >= value));
+        if random.below(3) == 0 {
+            map.forget(value);
+            values = values.map(|known| if known <= value { 0 } else { known });
+        } else {
+            map.raise(span, value);
+            (0..16).filter(|key| has(span, *key)).for_each(|key| values[key] = values[key].max(value));
+        }
+        assert!((0..16).all(|key| map.spans().any(|span| has(span, key)) == (values[key] > 0)));
+    }
+}
+
+#[test]
+fn the_largest_tree_of_a_footprint_counts_whole_beyond_the_limit() {
+    let (mut reads, other) = (Footprint::default(), Span::Key(b"never read"));
+    reads.add(rows(2), Span::Key(b"a"), 1000);
+    (0..100u8).for_each(|key| reads.add(rows(1), Span::Key(&[key]), 1000));
+    assert_eq!(reads.spans().count(), 2);
+    assert!(reads.overlaps(rows(1), other) && !reads.overlaps(rows(2), other));
+}
+
+/// A history of commits at 1 to `count` beside an older snapshot. Each reads and writes one key of one tree.
+fn history_of(count: usize, place: impl Fn(u64) -> (u64, Vec<u8>)) -> History {
+    let mut history = History::default();
+    for lsn in 1..=count as u64 {
+        let ((tree, key), mut keys) = (place(lsn), Footprint::default());
+        keys.add(rows(tree), Span::Key(&key), LIMIT_BYTES);
+        history.add_writes(&keys, Commits::one(Lsn(lsn), None));
+        history.add_reads(&keys, Lsn(lsn));
+        if history.needs_sweep() {
+            history.sweep(Lsn::ZERO);
+        }
+    }
+    history
+}
+
+#[test]
+fn forgotten_commits_still_conflict_with_older_snapshots() {
+    let conflicts = |history: &History, tree: u64, snapshot: usize| {
+        let (key, snapshot) = (Span::Key(b"untouched"), Lsn(snapshot as u64));
+        let is_written = history.writes_after(rows(tree), key, snapshot).is_some();
+        assert_eq!(is_written, history.has_reader(rows(tree), key, snapshot.advance(1)));
+        is_written
+    };
+    let count = LIMIT_BYTES / 1024;
+    let keys = history_of(count, |lsn| (1, lsn.to_be_bytes().repeat(64)));
+    assert!(conflicts(&keys, 1, 0) && !conflicts(&keys, 2, 0) && !conflicts(&keys, 1, count - 1));
+    let mut trees = history_of(count, |lsn| (lsn, Vec::new()));
+    assert!(conflicts(&trees, 0, 0) && !conflicts(&trees, 0, count - 1));
+    trees.widen_reads(rows(count as u64));
+    assert!(trees.has_reader(rows(0), Span::ALL, Lsn(count as u64)), "the reader of a dropped index");
+}
+
+#[test]
+fn long_lists_and_ranges_are_summarized() {
+    let first = |history: History, span: Span<'_>| history.writes_after(rows(1), span, Lsn(2)).map(|found| found.first);
+    let alternating = |count| history_of(2 * count, |lsn| (1, vec![(lsn % 2) as u8]));
+    assert_eq!(first(alternating(LIST_LIMIT), Span::Key(&[0])), Some(Lsn(4)));
+    assert_eq!(first(alternating(LIST_LIMIT + 1), Span::Key(&[0])), Some(Lsn(3)));
+    let ascending = |count| history_of(count + 3, |lsn| (1, lsn.to_be_bytes().to_vec()));
+    let lower = 4u64.to_be_bytes();
+    assert_eq!(first(ascending(RANGE_LIMIT_KEYS), Span::Range(&lower, None)), Some(Lsn(4)));
+    assert_eq!(first(ascending(RANGE_LIMIT_KEYS + 1), Span::Range(&lower, None)), Some(Lsn(3)));
+}
+
+#[test]
+fn candidates_beyond_the_limit_replace_the_newest() {
+    let (mut safe, limit) = (SafeSnapshots::default(), CANDIDATE_LIMIT as u64);
+    (0..limit + 10).for_each(|start| safe.add_commit(Lsn(start), Lsn(start + 1), None));
+    assert_eq!(safe.newest(Lsn(limit + 5)), Some(Lsn(limit - 2)));
+    assert_eq!(safe.newest(Lsn(limit + 9)), Some(Lsn(limit + 9)));
+    assert_eq!(safe.newest(Lsn(limit + 10)), None);
+}
+
+#[test]
+fn turns_are_earned_and_end() {
+    let (mut admission, id, now) = (Admission::default(), MemberId(1), Instant::now());
+    for (attempt, turn) in [(Duration::ZERO, SHORTEST_TURN), (LONGEST_TURN, LONGEST_TURN)] {
+        for _ in 0..FAILURES_BEFORE_TURN {
+            assert_eq!(admission.begin_turn(id, 1, now), None);
+            admission.end(id, 1, Some(attempt));
+        }
+        assert_eq!(admission.begin_turn(id, 1, now), Some(turn));
+        assert!(admission.is_closed(now) && !admission.is_closed(now + turn));
+        assert!(admission.end(id, 1, None) && !admission.is_closed(now));
+    }
+    (0..=SESSION_LIMIT as u32).for_each(|process| _ = admission.end(id, process + 1, Some(Duration::ZERO)));
+    assert!(!admission.is_retry(1) && admission.is_retry(2));
+}
+
+#[test]
+fn a_chain_of_conflicts_without_a_safe_snapshot_is_ended_by_a_turn() {
+    let (tracker, id) = (Tracker::new(Arc::new(Positions::new(Lsn(1000)))), MemberId(0));
+    let updates = u64::from(STALLED_UPDATES);
+    for lsn in 0..=updates {
+        {
+            let conflicts = &mut tracker.state.lock().conflicts;
+            conflicts.join(id, Role::Writer, Lsn(lsn));
+            conflicts.safe.add_commit(Lsn(lsn), Lsn(lsn + 1), (lsn > 0).then_some(Lsn(lsn)));
+        }
+        assert_eq!(tracker.publish(|value| if value == Some(Lsn::ZERO) { Ok(()) } else { Err(value) }), Ok(()));
+        assert_eq!(tracker.state.lock().admission.begin_turn(id, 0, Instant::now()).is_some(), lsn == updates);
+    }
+}

@@ -1,0 +1,95 @@
+//! [`Tracker`]: the state that the serializable transactions of a primary share.
+//!
+//! Its mutex is taken after a transaction's and after the sequencer's. Transactions at lower levels take it only to drop a tree.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::Interrupt;
+use alluvium_storage::Lsn;
+use parking_lot::{Condvar, Mutex};
+
+use super::admission::Admission;
+use super::conflicts::{Conflicts, MemberId};
+use super::publisher::Publication;
+use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
+use crate::log::positions::Positions;
+use crate::sequencer::Commit;
+use crate::threads;
+
+/// See the module.
+pub(crate) struct Tracker {
+    pub(super) state: Mutex<State>,
+    pub(super) positions: Arc<Positions>,
+    /// Notified when a turn or the last writer ends.
+    pub(super) ended: Condvar,
+    /// Notified when the publisher has work.
+    pub(super) wake_publisher: Condvar,
+    next_id: AtomicU64,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) conflicts: Conflicts,
+    pub(super) admission: Admission,
+    pub(super) publication: Publication,
+}
+
+impl Tracker {
+    pub(crate) fn new(positions: Arc<Positions>) -> Self {
+        let (ended, wake_publisher) = (Condvar::new(), Condvar::new());
+        Self { state: Mutex::default(), positions, ended, wake_publisher, next_id: AtomicU64::new(0) }
+    }
+
+    pub(super) fn next_id(&self) -> MemberId {
+        MemberId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Refuses the commit of a doomed transaction. Called by the sequencer's holder before it applies the commit.
+    pub(crate) fn prepare(&self, id: MemberId) -> Result<()> {
+        self.state.lock().conflicts.prepare(id, self.positions.applied())
+    }
+
+    /// Notes an applied commit. Called by the sequencer's holder before any snapshot can see it.
+    #[inline]
+    pub(crate) fn committed(&self, commit: &Commit, lsn: Lsn) {
+        if let Some(id) = commit.validation {
+            self.state.lock().conflicts.commit(id, lsn);
+        }
+        for tree in &commit.dropped {
+            self.state.lock().conflicts.drop_tree(*tree);
+        }
+    }
+
+    /// The newest snapshot that is known to be safe. It may not be durable yet.
+    pub(crate) fn safe_snapshot(&self) -> Lsn {
+        let conflicts = &mut self.state.lock().conflicts;
+        let durable = self.positions.durable();
+        let horizon = conflicts.horizon(durable);
+        conflicts.safe.newest(horizon).unwrap_or(durable)
+    }
+
+    /// Waits until `attempt` has a result, or the statement is interrupted.
+    pub(super) fn wait_until<T>(
+        &self,
+        interrupt: &Interrupt,
+        mut attempt: impl FnMut(&mut State) -> Option<T>,
+    ) -> Result<T> {
+        if let Some(result) = attempt(&mut self.state.lock()) {
+            return Ok(result);
+        }
+        let _wait = waiting(Wait::Lock);
+        blocking(|| {
+            loop {
+                interrupt.check()?;
+                let mut state = self.state.lock();
+                if let Some(result) = attempt(&mut state) {
+                    return Ok(result);
+                }
+                threads::wait_for(&self.ended, &mut state, INTERRUPT_POLL);
+            }
+        })
+    }
+}
