@@ -121,6 +121,22 @@ pub struct LogPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TreeId(pub PageNo);
 
+impl TreeId {
+    /// No branch has this many pages.
+    const FIRST_TEMPORARY: u64 = 1 << 62;
+
+    /// The id of a tree that has no pages, and exists only for one session.
+    pub const fn temporary(number: u64) -> Self {
+        Self(PageNo(Self::FIRST_TEMPORARY + number))
+    }
+
+    /// See [`TreeId::temporary`].
+    #[inline]
+    pub fn is_temporary(self) -> bool {
+        self.0.0 >= Self::FIRST_TEMPORARY
+    }
+}
+
 impl fmt::Display for TreeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.0, f)

@@ -118,6 +118,7 @@ fn assemble_around(
     let sequencer = Arc::new(Sequencer::new(cache.clone(), positions.clone(), shipper.clone(), config.clock.clone()));
     let engine = Engine {
         spilling: Spilling::new(&config),
+        temporary: crate::transaction::TemporaryStore::new(&config),
         config,
         runtime,
         positions,
@@ -506,7 +507,14 @@ impl Store for Compute {
         last_key(&self.engine.sequencer, tree)
     }
 
+    fn drop_temporary_trees(&self, session: &Interrupt) {
+        self.engine.temporary.end_session(session.process());
+    }
+
     fn is_freed(&self, tree: TreeId) -> Result<bool> {
+        if tree.is_temporary() {
+            return Ok(!self.engine.temporary.exists(tree));
+        }
         // A freed root cannot be loaded until that is durable, which is not waited for.
         let mut attempts = 0;
         self.engine.sequencer.read_newest(|reader| {

@@ -22,7 +22,7 @@ use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
 use crate::standby::state::Standby;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, ReservationTable, Spilling, Suspensions, WriteCounts};
+use crate::transaction::{MovedRows, ReservationTable, Spilling, Suspensions, TemporaryStore, WriteCounts};
 
 /// See the module.
 pub(crate) struct Engine {
@@ -45,6 +45,7 @@ pub(crate) struct Engine {
     pub(crate) moved_rows: MovedRows,
     pub(crate) write_counts: WriteCounts,
     pub(crate) spilling: Arc<Spilling>,
+    pub(crate) temporary: TemporaryStore,
     pub(crate) reclaim: Arc<ReclaimQueue>,
     pub(crate) next_owner: AtomicU64,
 }

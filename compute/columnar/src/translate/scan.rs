@@ -75,6 +75,9 @@ impl Columns<'_> {
 impl Translator<'_> {
     pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
+        if table.tree.is_temporary() {
+            return Err(refused("a temporary table has no columnar copy"));
+        }
         let mut columns = Columns { table, output, ids: Vec::new(), kept: 0 };
         let mut outputs = vec![Output::Left; output.columns.len() + usize::from(output.with_key)];
         // For each wanted column, those that are read for it.

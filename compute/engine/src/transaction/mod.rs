@@ -22,6 +22,7 @@ pub(crate) mod snapshot;
 mod spilling;
 mod state;
 mod statements;
+mod temporary;
 #[cfg(test)]
 mod tests;
 mod write_counts;
@@ -33,5 +34,6 @@ pub(crate) use moved_rows::MovedRows;
 pub(crate) use overlay::reservations::ReservationTable;
 pub(crate) use read::{get_newest, last_key};
 pub(crate) use spilling::Spilling;
+pub(crate) use temporary::TemporaryStore;
 pub(crate) use write_counts::WriteCounts;
 pub(crate) use writes::{TreeWrites, Write, Writes, spill_failed};

@@ -41,6 +41,17 @@ pub(super) struct OwnTree {
     pub(super) runs: Vec<PageRun>,
 }
 
+/// The stand-in for every temporary tree: like a new tree, it needs no locks and has no pages to read.
+static TEMPORARY: OwnTree = OwnTree {
+    tree: TreeId::temporary(0),
+    load: None,
+    loaded: None,
+    loaded_at: 0,
+    loaded_rows: 0,
+    is_provisional: false,
+    runs: Vec::new(),
+};
+
 impl Trees {
     /// Gives up the trees adopted after the first `kept`, and returns their rows in the tree of pending frees.
     pub(super) fn abandon_adopted(&mut self, kept: usize) -> impl Iterator<Item = PendingFree> {
@@ -54,6 +65,9 @@ impl Trees {
     }
 
     pub(super) fn own(&self, tree: TreeId) -> Option<&OwnTree> {
+        if tree.is_temporary() {
+            return Some(&TEMPORARY);
+        }
         self.created.iter().find(|own| own.tree == tree)
     }
 }

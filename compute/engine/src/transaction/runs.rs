@@ -73,6 +73,14 @@ impl Runs {
         self.0.truncate(self.0.partition_point(|run| run.start < position));
     }
 
+    /// Forgets the writes to temporary trees.
+    pub(super) fn forget_temporary(&mut self) {
+        self.0.retain_mut(|run| {
+            run.trees.retain(|tree| !tree.is_temporary());
+            !run.trees.is_empty()
+        });
+    }
+
     /// The trees that have writes here, some of them several times.
     pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
         self.0.iter().flat_map(|run| &run.trees).copied()

@@ -11,6 +11,7 @@ use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::statements::OpenStatements;
+use super::temporary::TemporaryChanges;
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::PageRun;
 use crate::standby::GatePass;
@@ -26,6 +27,8 @@ pub(super) struct State {
     pub(super) overlay: Overlay,
     pub(super) locks: Locks,
     pub(super) trees: Trees,
+    /// Present once a temporary tree has been used.
+    pub(super) temporary: Option<Box<TemporaryChanges>>,
     pub(super) moves: Moves,
     pub(super) statements: OpenStatements,
     /// Where `trees` stood at each savepoint.

@@ -112,7 +112,13 @@ impl Writes {
         (self.runs.is_empty() && self.older.is_empty()).then_some(&self.memory)
     }
 
-    /// The same, to be kept.
+    /// An upper bound of their number. Runs hold other trees, too.
+    pub(super) fn max_entries(&self) -> u64 {
+        let in_memory = self.older.iter().chain([&self.memory]).map(|map| map.len() as u64);
+        in_memory.chain(self.runs.iter().map(|run| run.entries())).sum()
+    }
+
+    /// [`Writes::in_memory`], to be kept.
     pub(crate) fn shared(&self) -> Option<Arc<TreeWrites>> {
         self.in_memory().map(|_| self.memory.clone())
     }

@@ -60,7 +60,7 @@ impl IsolationLevel {
 pub struct TransactionOptions {
     /// Isolation level.
     pub isolation: IsolationLevel,
-    /// Writes answer 25006.
+    /// Writes answer 25006, except those to temporary trees.
     pub read_only: bool,
 }
 
@@ -296,15 +296,13 @@ pub trait Transaction: Statements + Send + Sync {
     fn set_read_only(&self, read_only: bool);
     /// A cell that gets the LSN of the transaction's commit before any snapshot can see that commit.
     fn commit_lsn(&self) -> Arc<std::sync::OnceLock<Lsn>>;
-    /// Accepts writes on a primary although the transaction is read-only. The caller restricts them to temporary objects.
-    fn allow_temporary_writes(&self);
     /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still
     /// reaches it is told by the first read.
     fn read_at(&self, lsn: Lsn) -> Result<()>;
     /// Gives a read-only serializable transaction without a snapshot one at which it cannot fail; does nothing for any other. Waits
     /// until there is one that holds all commits so far on a primary, or those up to `at_least` on a replica.
     fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()>;
-    /// [`Transaction::read_at`] for a transaction whose trees are those of that LSN. It writes nothing, temporary tables included.
+    /// [`Transaction::read_at`] for a transaction whose trees are those of that LSN. It is read-only.
     fn read_history(&self, lsn: Lsn) -> Result<()> {
         Err(SqlError::unsupported(format!("reading a store without history as of {lsn}")))
     }
@@ -370,6 +368,9 @@ pub trait Transaction: Statements + Send + Sync {
 
     /// A new empty tree, which exists for others once this transaction commits.
     fn create_tree(&self) -> Result<TreeId>;
+    /// A new empty tree that only this session can use, also on a replica. Writes to it commit and roll back with the others, but are
+    /// not logged. It lasts until it is dropped, or until [`Store::drop_temporary_trees`].
+    fn create_temporary_tree(&self) -> Result<TreeId>;
     /// Marks a tree that this transaction created as provisional. After the commit other transactions can write to it, but the next primary
     /// frees it unless a transaction that [adopts](Transaction::adopt_tree) it has committed.
     fn make_provisional(&self, tree: TreeId);
@@ -377,7 +378,7 @@ pub trait Transaction: Statements + Send + Sync {
     fn adopt_tree(&self, tree: TreeId) -> Result<()>;
     /// Drops a tree at commit; its pages are given back afterwards, in the background.
     fn drop_tree(&self, tree: TreeId) -> Result<()>;
-    /// Whether this transaction created the tree, so that no other transaction can see it.
+    /// Whether no concurrent transaction can see the tree: this one created it, or it is temporary.
     fn is_own_tree(&self, tree: TreeId) -> bool {
         let _ = tree;
         false
@@ -538,10 +539,12 @@ pub trait Store: Send + Sync {
     fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn>;
     /// The newest committed value, outside any snapshot.
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
-    /// The newest committed last row of a tree (its greatest key), for row id counters.
+    /// The newest committed last row of a permanent tree (its greatest key), for row id counters.
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
     /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
     fn is_freed(&self, tree: TreeId) -> Result<bool>;
+    /// Drops the temporary trees of a session that has ended.
+    fn drop_temporary_trees(&self, session: &Interrupt);
     /// The rows of a tree that commits have inserted, updated or deleted since this store was opened. 0 on a replica.
     fn written_rows(&self, tree: TreeId) -> u64;
     /// The tree that holds the SQL catalog; exists from the first start.

@@ -223,6 +223,9 @@ impl Store for MemoryStore {
         Ok(false)
     }
 
+    /// Temporary trees are ordinary ones in this store.
+    fn drop_temporary_trees(&self, _: &Interrupt) {}
+
     fn written_rows(&self, tree: TreeId) -> u64 {
         self.shared.committed().written_rows.get(&tree).copied().unwrap_or(0)
     }

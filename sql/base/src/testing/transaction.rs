@@ -106,7 +106,6 @@ pub(super) struct MemoryTransaction {
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
     commit_lsn: Arc<std::sync::OnceLock<Lsn>>,
-    temporary_writes: AtomicBool,
     interrupt: Arc<Interrupt>,
     state: Arc<Mutex<State>>,
 }
@@ -121,7 +120,6 @@ impl MemoryTransaction {
             options,
             read_only: AtomicBool::new(false),
             commit_lsn: Arc::default(),
-            temporary_writes: AtomicBool::new(false),
             interrupt,
             state: Arc::new(Mutex::new(state)),
         }
@@ -135,8 +133,19 @@ impl MemoryTransaction {
         }
     }
 
-    fn writable(&self) -> Result<()> {
-        if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
+    fn create(&self, tree: TreeId) -> Result<TreeId> {
+        self.writable(tree)?;
+        let state = &mut *self.state.lock();
+        state.created.push((state.sequence, tree));
+        Ok(tree)
+    }
+
+    fn has_created(&self, tree: TreeId) -> bool {
+        self.state.lock().created.iter().any(|(_, created)| *created == tree)
+    }
+
+    fn writable(&self, tree: TreeId) -> Result<()> {
+        if self.options().read_only && !tree.is_temporary() {
             let message = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
@@ -272,7 +281,7 @@ impl Statements for MemoryTransaction {
     }
 
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
-        self.writable()?;
+        self.writable(tree)?;
         self.state.lock().write(id, tree, Bytes::copy_from_slice(key), value)
     }
 
@@ -309,10 +318,6 @@ impl Transaction for MemoryTransaction {
     // The order of commits is a serial order here, so every snapshot is safe.
     fn take_safe_snapshot(&self, _: Lsn) -> Result<()> {
         Ok(())
-    }
-
-    fn allow_temporary_writes(&self) {
-        self.temporary_writes.store(true, Ordering::Release);
     }
 
     fn read_at(&self, lsn: Lsn) -> Result<()> {
@@ -401,27 +406,27 @@ impl Transaction for MemoryTransaction {
     /// This store has no pages to free.
     fn make_provisional(&self, _: TreeId) {}
 
-    fn adopt_tree(&self, _: TreeId) -> Result<()> {
-        self.writable()
+    fn adopt_tree(&self, tree: TreeId) -> Result<()> {
+        self.writable(tree)
     }
 
     fn create_tree(&self) -> Result<TreeId> {
-        self.writable()?;
-        let tree = self.shared.allocate_tree();
-        let state = &mut *self.state.lock();
-        state.created.push((state.sequence, tree));
-        Ok(tree)
+        self.create(self.shared.allocate_tree())
+    }
+
+    fn create_temporary_tree(&self) -> Result<TreeId> {
+        self.create(TreeId::temporary(self.shared.allocate_tree().0.0))
     }
 
     fn drop_tree(&self, tree: TreeId) -> Result<()> {
-        self.writable()?;
+        self.writable(tree)?;
         let state = &mut *self.state.lock();
         state.dropped.push((state.sequence, tree));
         Ok(())
     }
 
     fn is_own_tree(&self, tree: TreeId) -> bool {
-        self.state.lock().created.iter().any(|(_, created)| *created == tree)
+        tree.is_temporary() || self.has_created(tree)
     }
 
     fn has_written_to(&self, tree: TreeId) -> bool {
@@ -433,8 +438,8 @@ impl Transaction for MemoryTransaction {
     }
 
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>> {
-        self.writable()?;
-        if !self.is_own_tree(tree) || self.has_written_to(tree) {
+        self.writable(tree)?;
+        if !self.has_created(tree) || self.has_written_to(tree) {
             return Err(SqlError::internal(format!("bulk load into tree {tree}, which is not new and empty")));
         }
         Ok(Box::new(MemoryBulkLoader { tree, rows: BTreeMap::new(), state: Arc::clone(&self.state) }))

@@ -60,7 +60,9 @@ impl RowIds {
         if let Some(counter) = counters.get(&tree) {
             return Ok(Arc::clone(counter));
         }
-        let first = match store.last_key(tree)? {
+        // All rows of a temporary tree get their ids from this counter.
+        let last = if tree.is_temporary() { None } else { store.last_key(tree)? };
+        let first = match last {
             None => 1,
             Some(key) => {
                 let bytes: [u8; ROW_ID_BYTES] = key.as_ref().try_into().map_err(|_| {

@@ -5,6 +5,7 @@ mod row_locks;
 mod serializable;
 mod statement;
 pub(super) mod suspension;
+mod temporary;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -45,7 +46,6 @@ pub(crate) struct EngineTransaction {
     read_only: AtomicBool,
     /// See [`Transaction::commit_lsn`]. Made when it is first asked for.
     commit_lsn: OnceLock<Arc<OnceLock<Lsn>>>,
-    temporary_writes: AtomicBool,
     reads_history: AtomicBool,
     /// See [`Transaction::allow_asynchronous_commit`].
     is_asynchronous: AtomicBool,
@@ -74,6 +74,7 @@ impl EngineTransaction {
             overlay: Overlay::new(engine.spilling.clone()),
             locks: Locks::new(owner),
             trees: Trees::default(),
+            temporary: None,
             moves: Moves::default(),
             statements: OpenStatements::default(),
             savepoint_marks: Vec::new(),
@@ -89,7 +90,6 @@ impl EngineTransaction {
             options,
             read_only: AtomicBool::new(false),
             commit_lsn: OnceLock::new(),
-            temporary_writes: AtomicBool::new(false),
             reads_history: AtomicBool::new(false),
             is_asynchronous: AtomicBool::new(false),
             owner,
@@ -138,7 +138,7 @@ impl EngineTransaction {
     }
 
     fn check_writable(&self) -> Result<()> {
-        if self.options().read_only && !self.temporary_writes.load(Ordering::Acquire) {
+        if self.options().read_only {
             let text = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
         }
@@ -186,6 +186,7 @@ impl EngineTransaction {
         if let Some(participant) = &self.serializable {
             participant.leave();
         }
+        state.temporary = None;
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         self.unsettled.store(0, Ordering::Release);
@@ -344,10 +345,6 @@ impl Transaction for EngineTransaction {
         Arc::clone(self.commit_lsn.get_or_init(Arc::default))
     }
 
-    fn allow_temporary_writes(&self) {
-        self.temporary_writes.store(self.engine.standby.is_none() && !self.reads_history(), Ordering::Release);
-    }
-
     fn read_at(&self, lsn: Lsn) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {
@@ -409,6 +406,7 @@ impl Transaction for EngineTransaction {
             state.trees.own(tree).map(|own| own.loaded)
         };
         match own {
+            Some(None) if tree.is_temporary() => self.get_temporary(tree, key),
             Some(None) => Ok(None),
             Some(Some(at)) => read::get_at(&self.engine.cache, tree, key, at),
             None => {
@@ -437,7 +435,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.lock_rows(tree, &[key])
+        if tree.is_temporary() { Ok(()) } else { self.lock_rows(tree, &[key]) }
     }
 
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
@@ -532,7 +530,7 @@ impl Transaction for EngineTransaction {
             let state = self.shared.state.lock();
             let ends_before = state.overlay.ends_before(tree, first);
             if let Some(own) = state.trees.own(tree) {
-                if own.loaded.is_none() && ends_before {
+                if own.loaded.is_none() && ends_before && !tree.is_temporary() {
                     return Ok(true);
                 }
                 drop(state);
@@ -572,6 +570,10 @@ impl Transaction for EngineTransaction {
         Ok(tree)
     }
 
+    fn create_temporary_tree(&self) -> Result<TreeId> {
+        self.with_temporary(|changes, overlay| changes.create(&self.engine.temporary, overlay.sequence()))
+    }
+
     fn make_provisional(&self, tree: TreeId) {
         self.shared.with_own(tree, |own| own.is_provisional = true);
     }
@@ -587,6 +589,9 @@ impl Transaction for EngineTransaction {
     }
 
     fn drop_tree(&self, tree: TreeId) -> Result<()> {
+        if tree.is_temporary() {
+            return self.with_temporary(|changes, overlay| changes.drop_tree(tree, overlay.sequence()));
+        }
         self.check_writable()?;
         let mut state = self.shared.state.lock();
         if state.finished {
@@ -607,6 +612,9 @@ impl Transaction for EngineTransaction {
     }
 
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>> {
+        if tree.is_temporary() {
+            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).entries as f64));
+        }
         // Statements are planned before they have a snapshot.
         let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
         let at = own.unwrap_or_else(|| self.estimated_at());
@@ -614,12 +622,18 @@ impl Transaction for EngineTransaction {
     }
 
     fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
+        if tree.is_temporary() {
+            return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).pages() as f64));
+        }
         let own = self.shared.state.lock().trees.own(tree).map(|own| own.loaded);
         let at = own.unwrap_or_else(|| self.estimated_at());
         at.map_or(Ok(None), |at| read::estimate_pages(&self.engine.cache, tree, at))
     }
 
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>> {
+        if tree.is_temporary() {
+            return self.load_temporary(tree);
+        }
         self.check_writable()?;
         {
             let mut state = self.shared.state.lock();
@@ -644,6 +658,11 @@ impl Transaction for EngineTransaction {
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());
+        }
+        if let Some(changes) = state.temporary.take() {
+            let writes = state.overlay.take_temporary();
+            drop(state);
+            return self.commit_with_temporary(*changes, writes);
         }
         let Trees { created, dropped, adopted } = &state.trees;
         if state.overlay.is_empty() && created.is_empty() && dropped.is_empty() && adopted.is_empty() {

@@ -21,6 +21,7 @@ use crate::transaction::hinted_read::get_near;
 use crate::transaction::own_trees::TreesMark;
 use crate::transaction::read;
 use crate::transaction::statements::Open;
+use crate::transaction::temporary::Size;
 use crate::transaction::writes::Write;
 
 /// The place where a statement finds a key.
@@ -83,6 +84,9 @@ impl EngineTransaction {
         }
         state.statements.end_from(position);
         state.overlay.rollback_to(position);
+        if let Some(changes) = &mut state.temporary {
+            changes.rollback_to(position);
+        }
         self.undo_trees(state, mark);
     }
 
@@ -105,18 +109,33 @@ impl EngineTransaction {
         if let Some(write) = state.overlay.visible(id, tree, key)? {
             return Ok(Source::Known(write.value().cloned()));
         }
+        if tree.is_temporary() {
+            drop(state);
+            return self.get_temporary(tree, key).map(Source::Known);
+        }
         Ok(at.map_or(Source::Known(None), Source::Pages))
     }
 
     /// Prepares a statement's write, and returns whether the statement is nested in another writer.
     #[inline]
-    fn begin_write(&self, state: &mut State, id: StatementId) -> Result<bool> {
+    fn begin_write(
+        &self,
+        state: &mut State,
+        id: StatementId,
+        tree: TreeId,
+        size: impl FnOnce() -> Size,
+    ) -> Result<bool> {
         if state.finished {
             return Err(over());
         }
         let writer = state.statements.writer().filter(|writer| writer.id == id);
         let is_nested = writer.ok_or_else(|| SqlError::internal("the statement may not write"))?.is_nested;
-        self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
+        if tree.is_temporary() {
+            self.temporary_changes(&mut state.temporary).note_written(tree, size());
+        } else {
+            self.check_writable()?;
+            self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
+        }
         Ok(is_nested)
     }
 }
@@ -242,6 +261,9 @@ impl Statements for EngineTransaction {
             let state = self.shared.state.lock();
             (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.recorder(&state, id, tree))
         };
+        if tree.is_temporary() {
+            return self.scan_temporary(tree, overlay, &range, direction);
+        }
         let overlay = overlay.map(|writes| {
             let (lower, upper) = (range.lower.as_ref().map(|key| &key[..]), range.upper.as_ref().map(|key| &key[..]));
             writes.cursor(lower, upper, direction == Direction::Forward)
@@ -309,24 +331,23 @@ impl Statements for EngineTransaction {
     }
 
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
-        self.check_writable()?;
         alluvium_storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
         self.note_write(tree, key, value.is_none())?;
         let state = &mut *self.shared.state.lock();
-        if self.begin_write(state, id)? {
+        if self.begin_write(state, id, tree, || Size::of(key, value.as_ref()))? {
             state.overlay.note_nested_write(id, tree, key)?;
         }
         state.overlay.write(tree, key, value.map_or(Write::Delete, Write::Put))
     }
 
     fn put_all(&self, id: StatementId, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
-        self.check_writable()?;
         for (key, value) in &rows {
             alluvium_storage::btree::check_limits(key, Some(value)).map_err(tree_error)?;
             self.note_write(tree, key, false)?;
         }
         let state = &mut *self.shared.state.lock();
-        if self.begin_write(state, id)? {
+        let size = || rows.iter().fold(Size::default(), |sum, (key, value)| sum + Size::of(key, Some(value)));
+        if self.begin_write(state, id, tree, size)? {
             rows.iter().try_for_each(|(key, _)| state.overlay.note_nested_write(id, tree, key))?;
         }
         state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))

@@ -16,7 +16,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 120;
 
 /// The memory of an entry of a map or of the undo log.
 #[inline]
-pub(super) fn entry_bytes(key: &[u8], write: Option<&Write>) -> usize {
+pub(crate) fn entry_bytes(key: &[u8], write: Option<&Write>) -> usize {
     key.len() + write.map_or(0, Write::bytes) + ENTRY_OVERHEAD_BYTES
 }
 
@@ -61,6 +61,11 @@ impl Layer {
 
     pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
         self.trees.keys().copied()
+    }
+
+    /// Forgets the writes to temporary trees. Their memory stays counted.
+    pub(super) fn forget_temporary(&mut self) {
+        self.trees.retain(|tree, _| !tree.is_temporary());
     }
 
     /// Returns the memory of the entry that it replaces.

@@ -33,7 +33,8 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use self::layer::{Layer, entry_bytes};
+use self::layer::Layer;
+pub(super) use self::layer::entry_bytes;
 use super::runs::{Runs, Sequence};
 use super::spilling::{Charge, Spilling};
 use super::writes::{TreeWrites, Write, Writes, spilled_key};
@@ -156,14 +157,29 @@ impl Overlay {
 
     /// Everything, to be committed: trees in order of their ids, none empty.
     pub(crate) fn take(&mut self) -> Vec<Writes> {
+        let taken = self.final_writes();
+        self.clear();
+        taken
+    }
+
+    /// [`Overlay::take`] for the temporary trees alone. Only the commit or the rollback of the rest may follow.
+    pub(super) fn take_temporary(&mut self) -> Vec<Writes> {
+        let mut taken = self.final_writes();
+        taken.retain(|writes| writes.tree().is_temporary());
+        self.layers.iter_mut().for_each(Layer::forget_temporary);
+        self.runs.forget_temporary();
+        taken
+    }
+
+    /// Ends all statements and savepoints, and returns the writes of each tree.
+    #[inline]
+    fn final_writes(&mut self) -> Vec<Writes> {
         self.statements.clear();
         self.release(SavepointId(0));
         self.merge_layers();
         let mut trees: BTreeSet<TreeId> = self.layers.iter().flat_map(Layer::trees).chain(self.runs.trees()).collect();
         trees.remove(&NESTED_WRITERS);
-        let taken = trees.into_iter().filter_map(|tree| self.tree_within(ALL, tree)).collect();
-        self.clear();
-        taken
+        trees.into_iter().filter_map(|tree| self.tree_within(ALL, tree)).collect()
     }
 
     /// Drops everything.
@@ -230,6 +246,11 @@ impl Overlay {
     /// The writes to a tree that a statement sees.
     pub(crate) fn tree(&self, id: StatementId, tree: TreeId) -> Option<Writes> {
         self.tree_within(0..id.0, tree)
+    }
+
+    /// An upper bound of the keys that were written to a tree.
+    pub(super) fn max_entries(&self, tree: TreeId) -> u64 {
+        self.tree_within(ALL, tree).map_or(0, |writes| writes.max_entries())
     }
 
     fn tree_within(&self, starts: Range<Sequence>, tree: TreeId) -> Option<Writes> {

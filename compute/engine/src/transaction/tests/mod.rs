@@ -12,6 +12,7 @@ mod model;
 mod record;
 mod round_trips;
 mod serializable;
+mod temporary;
 mod undurable;
 
 use std::sync::Arc;
