@@ -208,12 +208,15 @@ impl Catalog {
         key(wanted).map_or_else(Vec::new, |key| self.dependents_where(key, |dependency| dependency == wanted))
     }
 
+    /// The outgoing edges of a table, view, routine or type.
+    pub(crate) fn edges_of(&self, row: Oid) -> Vec<Edge> {
+        let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
+        let edges = edges.or_else(|| self.edges_of_routine(row));
+        edges.or_else(|| self.custom_type(row).map(|custom| custom.edges())).unwrap_or_default()
+    }
+
     fn dependents_where(&self, key: Oid, matches: impl Fn(&Dependency) -> bool) -> Vec<Dependent> {
-        let edges = self.dependents.of(key).flat_map(|row| {
-            let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
-            let edges = edges.or_else(|| self.edges_of_routine(row));
-            edges.or_else(|| self.custom_type(row).map(|custom| custom.edges())).unwrap_or_default()
-        });
+        let edges = self.dependents.of(key).flat_map(|row| self.edges_of(row));
         let mut found = Vec::new();
         for (dependent, _) in edges.filter(|(_, dependency)| matches(dependency)) {
             if !found.contains(&dependent) {

@@ -31,8 +31,8 @@
 //! - System catalogs are computed when they are scanned (`sql/catalog/src/system/`). They refer to each other by
 //!   PostgreSQL's OIDs; that of a relation's row type is derived from the relation's own.
 //!   A search by OID or name computes only the rows of the objects that it names (`sql/catalog/src/system/wanted.rs`).
-//! - A temporary object is an ordinary one in the schema `pg_temp_N` of its session, which comes first in the search
-//!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/relations/temporary.rs`).
+//! - A temporary object is in the schema `pg_temp_N` of its session, which comes first in the search path. Only that session's
+//!   catalog has it, and no committed row refers to it (`sql/catalog/src/temporary/`). Catalogs of equal version may therefore differ.
 //! - **Absent:** binding, planning and execution. A commit log.
 //!   Which transactions are in progress, and how the last ones ended, is known only in the primary's memory
 //!   (`sql/catalog/src/persistence/transaction_number.rs`).
@@ -57,6 +57,7 @@ mod manager;
 pub mod snapshot;
 pub mod stored;
 pub mod system;
+pub mod temporary;
 pub mod terms;
 mod text_search;
 

@@ -22,7 +22,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::persistence::counter::OidAllocator;
-use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use super::persistence::object::{Object, ObjectKey};
 use super::persistence::transaction_number::TransactionNumbers;
 use super::relations::analyses::Analyses;
 use super::relations::progress::IndexBuilds;
@@ -31,7 +31,8 @@ use super::snapshot::footprint::Charge;
 use super::snapshot::older_snapshot::SnapshotTables;
 use super::snapshot::past::PastCatalog;
 use super::snapshot::pinned::PinnedCatalog;
-use super::{Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
+use super::temporary::{TemporaryCatalog, TemporaryRegistry};
+use super::{Catalog, Database, Oid, Role, Schema};
 
 /// `pg_database.oid` of the database `postgres`, as in Postgres 15.
 pub const POSTGRES_DATABASE_OID: Oid = 5;
@@ -50,19 +51,22 @@ pub struct CatalogManager {
     transactions: TransactionNumbers,
     index_builds: IndexBuilds,
     analyses: Analyses,
+    temporary: TemporaryRegistry,
 }
 
 /// A transaction's catalog changes so far: rows of the catalog tree, in order. The session keeps one for each
 /// transaction, and cuts it back when it returns to a savepoint.
 #[derive(Default)]
 pub struct CatalogChanges {
-    rows: Vec<(Bytes, Option<Bytes>)>,
+    pub(super) rows: Vec<(Bytes, Option<Bytes>)>,
     /// For each key, the position of its first row, and the charge of its largest one. ROLLBACK TO may bring any of them back.
     charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
     merged: Option<Merged>,
     pinned: Option<PinnedCatalog>,
     past: Option<Arc<PastCatalog>>,
     pub(super) snapshot_tables: SnapshotTables,
+    /// The session's temporary objects, which [`CatalogChanges::end`] passes to the next transaction.
+    pub(super) temporary: Option<Box<TemporaryCatalog>>,
 }
 
 /// A committed catalog with a transaction's changes on top.
@@ -77,11 +81,15 @@ struct Merged {
 impl CatalogChanges {
     /// How many changes there are: take it at SAVEPOINT.
     pub fn mark(&self) -> usize {
-        self.rows.len()
+        self.rows.len() + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
     }
 
     /// Forgets the changes after a mark: ROLLBACK TO SAVEPOINT.
-    pub fn rollback_to(&mut self, mark: usize) {
+    pub fn rollback_to(&mut self, mut mark: usize) {
+        if let Some(temporary) = &mut self.temporary {
+            temporary.rollback_to(mark);
+            mark -= temporary.changes();
+        }
         if mark < self.rows.len() {
             for (key, _) in self.rows.drain(mark..) {
                 if self.charges.get(&key).is_some_and(|(first, _)| *first >= mark) {
@@ -108,7 +116,7 @@ impl CatalogChanges {
         self.pinned.is_some() || self.past.is_some()
     }
 
-    /// Whether the transaction has changed the catalog.
+    /// Whether the transaction has changed no permanent object.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -162,6 +170,7 @@ impl CatalogManager {
             transactions: TransactionNumbers::default(),
             index_builds: IndexBuilds::default(),
             analyses: Analyses::default(),
+            temporary: TemporaryRegistry::default(),
             cached: Mutex::default(),
             reading_statistics: Mutex::default(),
             store,
@@ -246,9 +255,18 @@ impl CatalogManager {
         self.cached.lock().get(&database).is_some_and(|catalog| catalog.version() >= version)
     }
 
-    /// The catalog as a transaction sees it: the newest committed one with its own changes on top. The
+    /// The catalog as a transaction sees it: the newest committed one with its own changes and temporary objects on top. The
     /// same `Arc` comes back as long as nothing has changed.
     pub fn catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
+        let permanent = self.permanent_catalog(database, changes)?;
+        match &mut changes.temporary {
+            Some(temporary) if !permanent.is_past() => temporary.merged_with(permanent),
+            _ => Ok(permanent),
+        }
+    }
+
+    #[inline]
+    fn permanent_catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
         let committed = self.committed(database)?;
         if let Some(past) = &changes.past {
             return Ok(past.with_rights_of(&committed));
@@ -289,24 +307,9 @@ impl CatalogManager {
         self.oids.allocate(&*self.store, counters)
     }
 
-    /// Temporary schemas, by database and name. Those found at start-up belong to sessions that are gone.
-    pub fn temporary_schemas(&self) -> Result<Vec<(Oid, String)>> {
-        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        let statement = transaction.begin_statement_at_newest()?;
-        let range = KeyRange::prefix(Bytes::from(vec![ObjectKind::Schema as u8]));
-        let mut cursor = statement.scan(self.store.catalog_tree(), range, Direction::Forward)?;
-        let mut found = Vec::new();
-        while cursor.advance()? {
-            let key = ObjectKey::decode(cursor.key())?;
-            if let Object::Schema(schema) = decode_row(key, cursor.value())?
-                && schema.name.starts_with(TEMPORARY_SCHEMA_PREFIX)
-            {
-                found.push((key.database, schema.name));
-            }
-        }
-        drop(cursor);
-        transaction.rollback();
-        Ok(found)
+    /// The state that the sessions share about their temporary objects.
+    pub fn temporary(&self) -> &TemporaryRegistry {
+        &self.temporary
     }
 
     /// Brings `known` up to date, or reads everything.

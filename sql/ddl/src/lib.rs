@@ -57,6 +57,7 @@ use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
 pub use self::constraints::invalidate::invalidate_constraints;
+pub use self::drop::temporary::repair_temporary_objects;
 pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
@@ -123,21 +124,27 @@ pub fn execute_with(
     variables: Option<binder::VariableValues<'_>>,
     context: &DdlContext<'_>,
 ) -> Result<CommandTag> {
-    if context.transaction.options().read_only
-        && (context.manager.store().is_standby()
-            || context.transaction.reads_history()
-            || !maintenance::is_plain_vacuum(statement))
-    {
+    let read_only = || {
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
-        return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
+    };
+    let runs_read_only = match context.manager.store().is_standby() {
+        true => tables::temporary::may_be_temporary(statement),
+        false => maintenance::is_plain_vacuum(statement),
+    };
+    if context.transaction.options().read_only && (context.transaction.reads_history() || !runs_read_only) {
+        return Err(read_only());
     }
     // PostgreSQL 15 gives no positions in the definition of a domain.
     let source = if matches!(statement, Ddl::CreateDomain(_) | Ddl::AlterDomain(_)) { "" } else { source };
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
         let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
-        dispatch(statement, &mut DdlTransaction { context, catalog, step, variables, source })
+        let mut inner = DdlTransaction { context, catalog, step, variables, source, reach: Default::default() };
+        let tag = dispatch(statement, &mut inner)?;
+        inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     })
+    .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })
 }
 
 /// The WHERE clause of COPY FROM, over a row of the table. Generated columns have no value yet.

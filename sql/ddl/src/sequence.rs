@@ -145,7 +145,7 @@ pub(super) fn define(base: Option<&Sequence>, spec: &SequenceSpec) -> Result<Seq
 impl DdlTransaction<'_> {
     /// Creates a sequence; its name has been locked and found free.
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
-        let oid = self.allocate_oid()?;
+        let oid = self.allocate_oid_in(schema)?;
         let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
         let (owner, state) = (table.map_or(self.context.role, |table| table.owner), u64::from(oid));
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;
@@ -332,7 +332,10 @@ impl DdlTransaction<'_> {
     ) -> Result<()> {
         let changed = define(Some(sequence), spec)?;
         let store = self.context.manager.store();
-        let standing = self.context.manager.sequences().position(&**store, self.catalog.counters(), sequence)?;
+        let standing = match self.is_temporary(sequence.schema) {
+            true => self.context.changes.lock().temporary().sequences.position(sequence),
+            false => self.context.manager.sequences().position(&**store, self.catalog.counters(), sequence)?,
+        };
         let position = match restart {
             Some(value) => SequencePosition { last_value: value.unwrap_or(changed.start), is_called: false },
             None => standing,

@@ -1,12 +1,13 @@
 //! [`DdlTransaction`]: the state of one running DDL statement: locking, name resolution, and the catalog as changed so far.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::security::acl::Securable;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
@@ -15,6 +16,7 @@ use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
 use alluvium_types::text::MAX_NAME_BYTES;
 
+use super::tables::temporary::Reach;
 use super::{DdlContext, Notice};
 
 /// A running DDL statement.
@@ -27,6 +29,8 @@ pub(super) struct DdlTransaction<'a> {
     pub variables: Option<alluvium_planner::binder::VariableValues<'a>>,
     /// The text that the positions in the statement refer to; empty without one.
     pub source: &'a str,
+    /// The kinds of objects that the statement has worked on so far.
+    pub reach: Cell<Reach>,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -73,7 +77,7 @@ pub(super) fn relation_of_column(
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog, step, variables: None, source: "" })
+        Ok(Self { context, catalog, step, variables: None, source: "", reach: Cell::default() })
     }
 
     /// Reads the catalog again: after every lock that was waited for.
@@ -89,7 +93,9 @@ impl<'a> DdlTransaction<'a> {
 
     /// Begins a step that sees every commit and everything written so far.
     pub fn next_step_at_newest(&self) -> Result<()> {
-        self.next_step(StatementMode::WriteAtNewest)
+        // Every snapshot has the newest rows of temporary tables, so they need no wait for the commits of others.
+        let is_local = self.reach.get() == Reach::Temporary;
+        self.next_step(if is_local { StatementMode::Write } else { StatementMode::WriteAtNewest })
     }
 
     /// Begins a step that sees everything written so far.
@@ -132,6 +138,14 @@ impl<'a> DdlTransaction<'a> {
         }
         let (key, value) = (object.key(database), object.encode()?);
         let charge = self.catalog.admit(self.context.role, key, &object, &value)?;
+        if key.is_temporary() {
+            self.check_temporary(&object)?;
+            Arc::make_mut(&mut self.catalog).insert_admitted(object, charge.clone());
+            let (schema, registry) = (self.context.temporary.schema(), self.context.manager.temporary());
+            self.context.changes.lock().put_temporary((key, value, charge), &self.catalog, schema, registry);
+            return Ok(());
+        }
+        self.require_primary()?;
         let key = key.encode();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().put(tree, &key, value.clone())?;
@@ -194,28 +208,47 @@ impl<'a> DdlTransaction<'a> {
     }
 
     pub fn delete_key(&mut self, key: ObjectKey) -> Result<()> {
-        let bytes = key.encode();
-        let tree = self.context.manager.store().catalog_tree();
-        self.statement().delete(tree, &bytes)?;
-        self.context.changes.lock().delete(bytes);
+        if key.is_temporary() {
+            self.context.changes.lock().delete_temporary(key);
+        } else {
+            self.require_primary()?;
+            let bytes = key.encode();
+            let tree = self.context.manager.store().catalog_tree();
+            self.statement().delete(tree, &bytes)?;
+            self.context.changes.lock().delete(bytes);
+        }
         if key.database == 0 || key.database == self.context.database {
             Arc::make_mut(&mut self.catalog).remove_row(key);
         }
         Ok(())
     }
 
+    /// An OID for an object of a kind that is never temporary. See [`DdlTransaction::allocate_oid_in`].
     pub fn allocate_oid(&self) -> Result<Oid> {
+        self.require_primary()?;
         self.context.manager.allocate_oid()
     }
 
     /// Locks an object by OID until the transaction ends.
     pub fn lock(&self, oid: Oid, mode: TableLockMode) -> Result<()> {
+        if mode > TableLockMode::AccessShare {
+            self.note_target(oid);
+        }
+        if self.is_on_replica() {
+            // A temporary object locks the objects that it uses, and its parents. A replica cannot hold up the primary.
+            let only_uses = matches!(mode, TableLockMode::AccessShare | TableLockMode::ShareUpdateExclusive);
+            return if only_uses || is_temporary_oid(oid) { Ok(()) } else { self.require_primary() };
+        }
         self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block).map(drop)
     }
 
     /// Locks a name that is to be taken, and reads the catalog again: two sessions creating the same name
     /// wait for each other. `space` is the schema, or 0 for databases and roles.
     pub fn lock_name(&mut self, space: Oid, name: &str) -> Result<()> {
+        self.note_target(space);
+        if is_temporary_oid(space) || self.is_on_replica() {
+            return self.refresh();
+        }
         let mut key = vec![u8::MAX];
         key.extend(if space == 0 { 0 } else { self.context.database }.to_be_bytes());
         key.extend(space.to_be_bytes());

@@ -41,10 +41,12 @@ pub struct SessionContext {
     pub database: Oid,
     /// Values that this session took from sequences.
     pub sequences: Mutex<SequenceSession>,
-    /// Catalog changes of the current transaction.
+    /// Catalog changes of the current transaction, and the definitions of temporary objects.
     pub changes: Mutex<CatalogChanges>,
-    /// Temporary tables, views and sequences.
+    /// The temporary schema and its ON COMMIT actions.
     pub temporary: TemporaryObjects,
+    /// Whether DDL is running, so that definitions may be half changed.
+    pub(super) is_in_ddl: AtomicBool,
     /// Its temporary files, with the default bound.
     spill_space: Arc<SpillSpace>,
     state: Mutex<State>,
@@ -154,6 +156,7 @@ impl SessionContext {
             inbox: Arc::new(Inbox::new(activity.interrupt.clone(), server.new_spill_space(), server.clock.clone())),
             interrupt: activity.interrupt.clone(),
             temporary: TemporaryObjects::new(activity.process),
+            is_in_ddl: AtomicBool::new(false),
             spill_space: server.new_spill_space(),
             server,
             settings: Mutex::new(settings),
@@ -254,7 +257,7 @@ impl SessionContext {
         if let Some(number) = number {
             self.server.catalogs.transactions().end(number, commit);
         }
-        let changes = std::mem::take(&mut *self.changes.lock());
+        let changes = self.changes.lock().end(committed);
         if !committed {
             *self.announcements.lock() = Announcements::default();
         }

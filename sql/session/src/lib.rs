@@ -138,7 +138,7 @@ impl Server {
         temporary_directory: PathBuf,
         clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     ) -> Result<Self> {
-        let server = Self {
+        Ok(Self {
             catalogs: CatalogManager::open(store.clone())?,
             row_ids: Arc::default(),
             operator_memory: Arc::default(),
@@ -157,11 +157,7 @@ impl Server {
             temporary_directory: Arc::from(temporary_directory),
             free_bytes: |_| None,
             store,
-        };
-        if !server.store.is_standby() {
-            server.drop_left_over_schemas()?;
-        }
-        Ok(server)
+        })
     }
 
     /// The same with an engine for queries that read much.

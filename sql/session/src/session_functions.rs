@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_PREFIX};
 use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
 use alluvium_storage::TreeId;
@@ -326,6 +327,9 @@ impl SessionContext {
     }
 
     fn position_of(&self, sequence: &Sequence) -> Result<SequencePosition> {
+        if is_temporary_oid(sequence.oid) {
+            return Ok(self.changes.lock().temporary().sequences.position(sequence));
+        }
         let (store, counters) = (&*self.server.store, self.catalog()?.counters());
         match self.transaction().filter(|transaction| store.is_standby() || transaction.reads_history()) {
             Some(transaction) => sequence.logged_position(store, &*transaction.begin_query()?, counters),
@@ -335,7 +339,10 @@ impl SessionContext {
 
     fn nextval(&self, oid: u32) -> Result<i64> {
         let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
-        self.require_writable(&sequence, "nextval()")?;
+        if is_temporary_oid(oid) {
+            return self.changes.lock().temporary().sequences.nextval(&sequence, &mut self.sequences.lock());
+        }
+        self.require_writable("nextval()")?;
         let server = &self.server;
         let mut session = self.sequences.lock();
         server.catalogs.sequences().nextval(&*server.store, catalog.counters(), &sequence, &mut session)
@@ -343,19 +350,18 @@ impl SessionContext {
 
     fn setval(&self, oid: u32, position: SequencePosition) -> Result<i64> {
         let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
-        self.require_writable(&sequence, "setval()")?;
+        if is_temporary_oid(oid) {
+            return self.changes.lock().temporary().sequences.setval(&sequence, position, &mut self.sequences.lock());
+        }
+        self.require_writable("setval()")?;
         let server = &self.server;
         let mut session = self.sequences.lock();
         server.catalogs.sequences().setval(&*server.store, catalog.counters(), &sequence, position, &mut session)
     }
 
-    /// 25006 for a sequence that is not temporary, in a read-only transaction.
-    fn require_writable(&self, sequence: &Sequence, function: &str) -> Result<()> {
+    /// 25006 in a read-only transaction.
+    fn require_writable(&self, function: &str) -> Result<()> {
         if !self.transaction().is_some_and(|transaction| transaction.options().read_only) {
-            return Ok(());
-        }
-        let catalog = self.catalog()?;
-        if catalog.schema_name(sequence.schema).is_some_and(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX)) {
             return Ok(());
         }
         let message = format!("cannot execute {function} in a read-only transaction");
@@ -557,7 +563,9 @@ impl SystemInformation for SessionContext {
 
     fn table_analyses(&self, table: u32) -> Result<TableAnalyses> {
         let (server, catalog) = (&self.server, self.catalog()?);
-        let found = catalog.table(table).map(|table| server.catalogs.analyses().of(table, &catalog, &*server.store));
+        let mut changes = self.changes.lock();
+        let analyses = if is_temporary_oid(table) { &changes.temporary().analyses } else { server.catalogs.analyses() };
+        let found = catalog.table(table).map(|table| analyses.of(table, &catalog, &*server.store));
         Ok(found.unwrap_or_default())
     }
 

@@ -224,6 +224,16 @@ async fn a_large_transaction_locks_only_its_own_rows() {
 }
 
 #[tokio::test]
+async fn temporary_objects_are_transactional_and_keep_their_dependencies() {
+    run("temporary").await.0.stop();
+}
+
+#[tokio::test]
+async fn temporary_objects_are_local_and_work_on_replicas() {
+    run("temporary_local").await.0.stop();
+}
+
+#[tokio::test]
 async fn partitions_and_children_change_beside_other_sessions() {
     run("hierarchies").await.0.stop();
 }

@@ -166,9 +166,8 @@ pub fn call(
             let columns = call.updatable_columns(*oid).unwrap_or_default();
             Ok(Datum::Bool(at.and_then(|at| columns.get(at)).is_some_and(|updatable| *updatable)))
         }
-        (F::PgIsOtherTempSchema, [Datum::Oid(oid)]) => {
-            Ok(Datum::Bool(catalog.is_temporary(*oid) && call.temporary_schema() != Some(*oid)))
-        }
+        // No catalog has the schemas of other sessions.
+        (F::PgIsOtherTempSchema, [Datum::Oid(_)]) => Ok(Datum::Bool(false)),
         (F::PgMyTempSchema, []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
         (F::ObjDescription, [Datum::Oid(oid @ ..crate::FIRST_USER_OID), Datum::Text(class)])
             if class.starts_with("pg_ts_") =>

@@ -6,6 +6,7 @@ use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::temporary::TEMPORARY_OIDS;
 use crate::{FIRST_USER_OID, Oid};
 
 /// Key of the next OID not yet reserved, in the counters tree.
@@ -39,7 +40,7 @@ impl OidAllocator {
                 Oid::from_be_bytes(bytes.map_err(damaged)?)
             }
         };
-        let end = first.checked_add(BLOCK).ok_or_else(|| {
+        let end = first.checked_add(BLOCK).filter(|end| *end <= TEMPORARY_OIDS.start).ok_or_else(|| {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all object identifiers (OIDs) have been used")
         })?;
         store.put_immediate(counters, OID_KEY, Bytes::copy_from_slice(&end.to_be_bytes()))?;

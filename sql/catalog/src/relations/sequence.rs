@@ -100,11 +100,7 @@ impl Sequences {
         session: &mut SequenceSession,
     ) -> Result<i64> {
         let value = position.last_value;
-        if value < sequence.min || value > sequence.max {
-            let (name, min, max) = (&sequence.name, sequence.min, sequence.max);
-            let message = format!("setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})");
-            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
-        }
+        check_bounds(sequence, value)?;
         let state = self.state(store, counters, sequence);
         let mut state = state.lock();
         let lsn = store.put_immediate(counters, &key(sequence), encode(position))?;
@@ -216,6 +212,57 @@ impl State {
         self.position = Some(SequencePosition { last_value: value, is_called: true });
         Ok(value)
     }
+}
+
+/// The positions of a session's temporary sequences, by [`Sequence::state`]. They need neither blocks nor a cache.
+#[derive(Default)]
+pub struct TemporarySequences(pub(crate) HashMap<u64, SequencePosition>);
+
+impl TemporarySequences {
+    /// As [`Sequences::nextval`].
+    pub fn nextval(&mut self, sequence: &Sequence, session: &mut SequenceSession) -> Result<i64> {
+        let last_value = step(sequence, self.position(sequence))?;
+        session.last = Some(sequence.oid);
+        self.setval(sequence, SequencePosition { last_value, is_called: true }, session)
+    }
+
+    /// As [`Sequences::setval`].
+    pub fn setval(
+        &mut self,
+        sequence: &Sequence,
+        position: SequencePosition,
+        session: &mut SequenceSession,
+    ) -> Result<i64> {
+        check_bounds(sequence, position.last_value)?;
+        self.prepare(sequence, position);
+        if position.is_called {
+            session.current.insert(sequence.oid, position.last_value);
+        }
+        Ok(position.last_value)
+    }
+
+    /// As [`Sequences::prepare`].
+    pub fn prepare(&mut self, sequence: &Sequence, position: SequencePosition) {
+        self.0.insert(sequence.state, position);
+    }
+
+    /// As [`Sequences::position`].
+    pub fn position(&self, sequence: &Sequence) -> SequencePosition {
+        self.0
+            .get(&sequence.state)
+            .copied()
+            .unwrap_or(SequencePosition { last_value: sequence.start, is_called: false })
+    }
+}
+
+/// 22003 for a value that `setval` must not set.
+fn check_bounds(sequence: &Sequence, value: i64) -> Result<()> {
+    if value < sequence.min || value > sequence.max {
+        let (name, min, max) = (&sequence.name, sequence.min, sequence.max);
+        let message = format!("setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})");
+        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+    }
+    Ok(())
 }
 
 /// The value after a position.

@@ -1,7 +1,6 @@
-//! [`TemporaryObjects`]: the temporary tables, views and sequences of one session.
+//! [`TemporaryObjects`]: the name of a session's temporary schema, and its ON COMMIT actions.
 //!
-//! They are ordinary objects in a schema of the session's own, `pg_temp_` with its number, which stands first in its search
-//! path. The schema is dropped when the session ends; what a crash leaves behind is dropped when the server starts.
+//! The definitions in that schema are in [`crate::temporary`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,7 +25,7 @@ pub enum OnCommit {
 pub struct TemporaryObjects {
     schema: String,
     used: AtomicBool,
-    /// Tables with an ON COMMIT clause. An entry may outlive its table: OIDs are never given out twice.
+    /// Tables with an ON COMMIT clause. An entry may outlive its table: a session never uses an OID twice.
     on_commit: Mutex<Vec<(Oid, OnCommit)>>,
 }
 

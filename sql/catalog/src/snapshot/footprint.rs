@@ -61,7 +61,7 @@ pub fn catalog_bytes() -> usize {
 /// The estimated memory of one row.
 #[derive(Debug)]
 pub struct Charge {
-    owner: Oid,
+    pub(crate) owner: Oid,
     pub(crate) bytes: usize,
 }
 

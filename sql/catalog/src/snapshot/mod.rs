@@ -80,6 +80,8 @@ pub struct Catalog {
     pub committed: Option<Arc<Catalog>>,
     /// Only in a catalog of the past: the tables whose present policies need objects that it lacks.
     pub(super) past: Option<Arc<[Oid]>>,
+    /// Whether temporary objects need [repairs](crate::temporary::Repair) before they are used.
+    pub needs_repair: bool,
 }
 
 impl Catalog {
@@ -478,16 +480,10 @@ impl Catalog {
 
     /// As [`Catalog::relation`], or the error that Postgres gives.
     pub fn require_relation(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Result<Relation> {
-        let found = self.relation(schema, name, search_path).ok_or_else(|| {
+        self.relation(schema, name, search_path).ok_or_else(|| {
             let shown = schema.map_or_else(|| name.to_owned(), |schema| format!("{schema}.{name}"));
             SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{shown}\" does not exist"))
-        })?;
-        let others =
-            |schema: &str| schema.starts_with(TEMPORARY_SCHEMA_PREFIX) && !search_path.iter().any(|n| n == schema);
-        if schema.is_some_and(others) {
-            return Err(SqlError::unsupported("access to temporary tables of other sessions"));
-        }
-        Ok(found)
+        })
     }
 
     /// OID of a schema by name, built-in ones included.
@@ -501,7 +497,7 @@ impl Catalog {
 
     /// Whether a schema holds the temporary objects of a session.
     pub fn is_temporary(&self, schema: Oid) -> bool {
-        self.schemas.get(&schema).is_some_and(|schema| schema.name.starts_with(TEMPORARY_SCHEMA_PREFIX))
+        crate::temporary::is_temporary_oid(schema)
     }
 
     /// Name of a schema by OID, built-in ones included.

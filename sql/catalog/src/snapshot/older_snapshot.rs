@@ -151,6 +151,9 @@ impl Comparison<'_> {
     }
 
     fn compare(&self, now: &Arc<Table>) -> Result<Visibility> {
+        if now.tree.is_temporary() {
+            return Ok(Visibility::Current);
+        }
         let is_own = |tree| self.transaction.is_own_tree(tree);
         let past = snapshot_reader(self.store, self.snapshot)?;
         // An index that the transaction has built has entries for rows that it does not see.

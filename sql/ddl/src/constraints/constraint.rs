@@ -197,7 +197,7 @@ impl DdlTransaction<'_> {
                     table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, ..index }));
                     return Ok(());
                 }
-                let (oid, constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
+                let (oid, constraint_oid) = (self.allocate_oid_in(table.oid)?, self.allocate_oid_in(table.oid)?);
                 table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include });
             }
             ConstraintKind::Unique(key) => {
@@ -217,7 +217,7 @@ impl DdlTransaction<'_> {
                 };
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
-                table.checks.push(Check { oid: self.allocate_oid()?, name, expression, not_valid: false });
+                table.checks.push(Check { oid: self.allocate_oid_in(table.oid)?, name, expression, not_valid: false });
             }
             ConstraintKind::Exclusion(written, deferral) => {
                 self.attach_exclusion(table, constraint.name, &written, deferral)?
@@ -238,13 +238,13 @@ impl DdlTransaction<'_> {
     pub fn constraint_index(&self, table: &Table, name: String, columns: &[usize]) -> Result<Index> {
         let ascending = |column: &usize| IndexColumn { column: *column, descending: false, nulls_first: false };
         let mut index = Index {
-            oid: self.allocate_oid()?,
-            constraint_oid: self.allocate_oid()?,
+            oid: self.allocate_oid_in(table.oid)?,
+            constraint_oid: self.allocate_oid_in(table.oid)?,
             name,
             table: table.oid,
             columns: columns.iter().map(ascending).collect(),
             constraint: true,
-            tree: self.context.transaction.create_tree()?.0.0,
+            tree: self.create_tree_in(table.oid)?.0.0,
             valid: true,
             ..Index::default()
         };

@@ -54,8 +54,8 @@ impl DdlTransaction<'_> {
         self.finish_index(table, written.predicate.as_ref(), &mut index)?;
         let names = column_names(table, &index);
         index.name = self.index_name(table, name, &names, "excl")?;
-        (index.oid, index.constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
-        index.tree = self.context.transaction.create_tree()?.0.0;
+        (index.oid, index.constraint_oid) = (self.allocate_oid_in(table.oid)?, self.allocate_oid_in(table.oid)?);
+        index.tree = self.create_tree_in(table.oid)?.0.0;
         table.indexes.push(Arc::new(index));
         Ok(())
     }

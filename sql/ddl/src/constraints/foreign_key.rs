@@ -226,7 +226,7 @@ impl DdlTransaction<'_> {
         };
         require_comparable(&name, (table, &columns), (&parent, &parent_columns), self.context.eval)?;
         table.foreign_keys.push(ForeignKey {
-            oid: self.allocate_oid()?,
+            oid: self.allocate_oid_in(table.oid)?,
             name,
             columns,
             parent: parent.oid,

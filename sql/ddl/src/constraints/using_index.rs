@@ -77,7 +77,7 @@ pub(crate) fn add(
     if constraint != index.name {
         work.index_name(&old, Some(constraint.clone()), &[], "")?;
     }
-    let constraint_oid = work.allocate_oid()?;
+    let constraint_oid = work.allocate_oid_in(old.oid)?;
     for found in table.indexes.iter_mut().filter(|found| found.oid == index.oid) {
         *found = Arc::new(Index { name: constraint.clone(), constraint: true, constraint_oid, ..Index::clone(found) });
     }

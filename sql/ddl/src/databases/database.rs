@@ -166,7 +166,7 @@ fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result
 }
 
 /// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
-pub(crate) fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
+fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
     let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
         0 => return Ok(()),
         1 => "is 1 other session".to_owned(),

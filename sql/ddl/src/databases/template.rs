@@ -29,16 +29,6 @@ pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<V
 
 /// Copies all objects of a template into a new database. Returns whether any has an OID of the user's range.
 pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database: Oid) -> Result<bool> {
-    let has_temporary = |work: &DdlTransaction<'_>| {
-        let catalog = work.context.manager.committed(template.oid)?;
-        Ok::<_, SqlError>(catalog.schemas().any(|schema| catalog.is_temporary(schema.oid)))
-    };
-    if has_temporary(work)? {
-        super::database::require_unused(work, template, false)?;
-        if has_temporary(work)? {
-            return Err(SqlError::unsupported("copying a database in which this session has temporary objects"));
-        }
-    }
     work.next_step_at_newest()?;
     let rows = catalog_rows(work, template.oid)?;
     for (key, value) in &rows {

@@ -5,6 +5,7 @@
 
 pub(crate) mod absent;
 mod target;
+pub(crate) mod temporary;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
@@ -113,6 +114,7 @@ fn find_root(
 ) -> Result<Option<Target>> {
     let word = kind.noun();
     if let Some(schema) = &name.schema
+        && schema != "pg_temp"
         && work.catalog.schema_oid(schema).is_none()
     {
         missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema)?;
@@ -209,7 +211,7 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
     };
     work.require_unused(table, "DROP INDEX")?;
     work.release_index(plain.oid, &format!("index {index}"), cascade)?;
-    if concurrently {
+    if concurrently && !work.is_temporary(table.schema) {
         work.lock_yielding(table.oid, TableLockMode::AccessExclusive, || Ok(()))?;
     }
     work.context.transaction.drop_tree(plain.tree())?;
@@ -406,7 +408,7 @@ impl DdlTransaction<'_> {
     }
 
     /// The targets for the dependents on one object. A part of a table is left out if it goes with a column among them.
-    fn targets_of(&self, dependents: Vec<Dependent>) -> Vec<(Target, bool)> {
+    pub fn targets_of(&self, dependents: Vec<Dependent>) -> Vec<(Target, bool)> {
         let goes = |table: Oid, at: usize| {
             dependents.contains(&Dependent::Column(table, at)) || dependents.contains(&Dependent::Generated(table, at))
         };
@@ -629,8 +631,10 @@ impl DdlTransaction<'_> {
             }
             Target::Sequence(oid) => {
                 let Some(sequence) = self.catalog.sequence(oid).cloned() else { return Ok(()) };
-                self.statement()
-                    .delete(self.catalog.counters(), &alluvium_catalog::relations::sequence::key(&sequence))?;
+                if !self.is_temporary(sequence.schema) {
+                    self.statement()
+                        .delete(self.catalog.counters(), &alluvium_catalog::relations::sequence::key(&sequence))?;
+                }
                 self.delete_comments(class::RELATION, oid)?;
                 self.delete(ObjectKind::Sequence, oid)
             }

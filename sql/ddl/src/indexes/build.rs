@@ -103,7 +103,7 @@ impl DdlTransaction<'_> {
 
     /// Builds an index of a table whose writers are locked out, and returns it with its new tree.
     pub fn build_locked(&self, table: &Arc<Table>, index: Index) -> Result<Arc<Index>> {
-        let index = Arc::new(Index { tree: self.context.transaction.create_tree()?.0.0, ..index });
+        let index = Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..index });
         self.next_step_at_newest()?;
         self.build_index(table, &index)?;
         Ok(index)

@@ -80,12 +80,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
         None => work.index_name(&table, None, &column_names(&table, &index), "idx")?,
     };
     index.name = name;
-    index.oid = work.allocate_oid()?;
+    index.oid = work.allocate_oid_in(table.oid)?;
     let oid = index.oid;
     let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
-    if statement.concurrently {
+    if statement.concurrently && !work.is_temporary(table.schema) {
         changed.indexes.push(work.create_online(&table, &index)?);
     } else {
         changed.indexes.push(work.build_locked(&table, index)?);

@@ -27,6 +27,7 @@ pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
         work.warning(format!("skipping \"{}\" --- only table or database owner can analyze it", table.name));
         return Ok(());
     }
+    work.note_target(table.oid);
     if !work.context.transaction.lock_table(
         work.catalog.lock_key(table.oid),
         TableLockMode::ShareUpdateExclusive,
@@ -47,7 +48,9 @@ pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
     work.next_step_at_newest()?;
     let statistics = gather(work, &table, SampleLimits::MANUAL)?;
     work.put(Object::Statistics(table.oid, statistics))?;
-    manager.analyses().record(&work.catalog, table.oid, written, false, (work.context.eval.clock)());
+    let mut changes = work.context.changes.lock();
+    let analyses = if work.is_temporary(table.schema) { &changes.temporary().analyses } else { manager.analyses() };
+    analyses.record(&work.catalog, table.oid, written, false, (work.context.eval.clock)());
     Ok(())
 }
 
@@ -55,6 +58,9 @@ impl DdlTransaction<'_> {
     /// Locks the statistics of a table against automatic ANALYZE, which does not lock the table. False only with
     /// [`WaitPolicy::Skip`].
     pub(crate) fn lock_statistics(&self, table: Oid, wait: WaitPolicy) -> Result<bool> {
+        if alluvium_catalog::temporary::is_temporary_oid(table) {
+            return Ok(true);
+        }
         // No row has this key, so a change after the snapshot is no serialization failure.
         let mut key = vec![u8::MAX];
         key.extend_from_slice(&ObjectKey::new(ObjectKind::Statistics, self.context.database, table).encode());

@@ -115,6 +115,9 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
     let options = Options::of_vacuum(statement)?;
     let analyzes = statement.analyze_only || options.has("analyze");
     let relations = listed_relations(work, &statement.relations, analyzes)?;
+    if statement.relations.is_empty() || relations.iter().any(|relation| !work.is_temporary(relation.schema())) {
+        work.require_primary()?;
+    }
     if !statement.analyze_only {
         let message = "VACUUM has nothing to do: old row versions are never stored in tables";
         let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
@@ -124,9 +127,9 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
     if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
 }
 
-/// The tables of the database, without the temporary ones of other sessions.
+/// The tables of the database, and the temporary ones of the session.
 fn all_tables(work: &DdlTransaction<'_>) -> Vec<Arc<Table>> {
-    work.catalog.tables().filter(|table| work.can_access(table)).cloned().collect()
+    work.catalog.tables().cloned().collect()
 }
 
 /// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.
@@ -191,6 +194,10 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
         }
         for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
+            if work.is_temporary(table.schema) {
+                rebuild(work, table.oid, None, false)?;
+                continue;
+            }
             // No table stays locked while the next one is read.
             work.autonomous(|work| {
                 work.lock(table.oid, rebuild_lock(concurrently))?;
@@ -285,7 +292,7 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
         work.collate_index(&old, &mut index)?;
         chosen.push(index);
     }
-    let built = match concurrently {
+    let built = match concurrently && !work.is_temporary(old.schema) {
         // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
         true => work.build_online(&old, &chosen)?,
         false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,

@@ -56,7 +56,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateStatistics
         return Ok(());
     }
     let mut object = StatisticsObject {
-        oid: work.allocate_oid()?,
+        oid: work.allocate_oid_in(table.oid)?,
         schema,
         name,
         owner: work.context.role,
@@ -304,7 +304,7 @@ impl DdlTransaction<'_> {
             expressions.push(self.define_over(&definition.expression(Some(source))?, table, None)?);
             parts.push("expr");
         }
-        let (oid, name) = (self.allocate_oid()?, self.free_statistics_name(table, &parts)?);
+        let (oid, name) = (self.allocate_oid_in(table.oid)?, self.free_statistics_name(table, &parts)?);
         let (schema, owner) = (table.schema, self.context.role);
         Ok(StatisticsObject { oid, schema, name, owner, columns, expressions, target: None, ..object.clone() })
     }

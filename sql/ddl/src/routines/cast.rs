@@ -80,8 +80,11 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
         Some(false) => CastContext::Assignment,
         Some(true) => CastContext::Implicit,
     };
-    let oid = work.allocate_oid()?;
-    work.put(Object::Cast(Cast { oid, source, target, method, context }))
+    let cast = Cast { oid: 0, source, target, method, context };
+    // A cast has no schema. It is temporary if an object that it uses is, and those have the highest OIDs.
+    let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max();
+    let oid = work.allocate_oid_in(newest_used.unwrap_or(0))?;
+    work.put(Object::Cast(Cast { oid, ..cast }))
 }
 
 /// The function of a new cast.

@@ -269,7 +269,7 @@ impl DdlTransaction<'_> {
                 check_replacement(self, &old, &function)?;
                 (function.oid, function.owner, function.privileges) = (old.oid, old.owner, old.privileges.clone());
             }
-            None => function.oid = self.allocate_oid()?,
+            None => function.oid = self.allocate_oid_in(function.schema)?,
         }
         let oid = function.oid;
         self.put(Object::Function(function)).map(|()| oid)

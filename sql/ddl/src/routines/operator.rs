@@ -38,7 +38,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) 
     let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
     let function = work.support_function(&function, &operands)?;
     let (result, hints) = (function.result, OperatorHints::default());
-    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.role);
     let mut operator =
         Operator { oid, schema, name: name.name, owner, left, right, result, function: function.oid, hints };
     operator.hints = hints_of(work, &operator, &attributes)?;

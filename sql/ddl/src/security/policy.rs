@@ -25,7 +25,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePolicy) ->
     require_fitting(command, &statement.clauses, "WITH CHECK cannot be applied to SELECT or DELETE")?;
     let table = work.lock_table(&qualified(&statement.table, work)?, TableLockMode::AccessExclusive)?;
     let mut policy = Policy {
-        oid: work.allocate_oid()?,
+        oid: work.allocate_oid_in(table.oid)?,
         name: statement.name.name.clone(),
         command,
         restrictive: statement.restrictive,

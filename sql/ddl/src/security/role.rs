@@ -279,7 +279,9 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
             let message = format!("cannot drop role {name} because it is required by the database system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let owned = work.dependents_of_role(role.oid)?;
+        let mut owned = work.dependents_of_role(role.oid)?;
+        let elsewhere = work.context.manager.temporary().owned_by(role.oid, work.context.temporary.schema());
+        owned.extend(elsewhere.iter().map(|object| format!("owner of {object}")));
         if !owned.is_empty() {
             let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(owned.join("\n")));

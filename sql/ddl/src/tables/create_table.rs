@@ -35,8 +35,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     else {
         return Ok(());
     };
-    let oid = work.allocate_oid()?;
-    let mut table = Table::new(oid, schema, name, Vec::new(), work.context.transaction.create_tree()?);
+    let oid = work.allocate_oid_in(schema)?;
+    let mut table = Table::new(oid, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.role;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;

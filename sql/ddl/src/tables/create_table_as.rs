@@ -39,7 +39,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
         return Ok(None);
     };
     let plan = work.snapshot_plan(query, work.context.role)?;
-    let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
+    let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.role;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
@@ -67,6 +67,11 @@ impl DdlTransaction<'_> {
         self.catalog.require_access(role, &planned.access)?;
         for (oid, mode) in &planned.tables {
             self.lock(*oid, *mode)?;
+            if self.is_on_replica() {
+                // This keeps the catalog in force until the next step has its snapshot.
+                let key = self.catalog.lock_key(*oid);
+                self.context.transaction.lock_table(key, *mode, alluvium_base::store::WaitPolicy::Block)?;
+            }
         }
         self.refresh()?;
         self.next_step_at_newest()?;

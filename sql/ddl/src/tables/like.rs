@@ -124,7 +124,7 @@ impl DdlTransaction<'_> {
         }
         for index in &source.indexes {
             let copied =
-                Index { tree: self.context.transaction.create_tree()?.0.0, ..self.copied_index(table, source, index)? };
+                Index { tree: self.create_tree_in(table.oid)?.0.0, ..self.copied_index(table, source, index)? };
             self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
             table.indexes.push(Arc::new(copied));
         }
@@ -153,8 +153,8 @@ impl DdlTransaction<'_> {
         };
         let mut copied = Index {
             name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
-            oid: self.allocate_oid()?,
-            constraint_oid: if index.constraint { self.allocate_oid()? } else { 0 },
+            oid: self.allocate_oid_in(table.oid)?,
+            constraint_oid: if index.constraint { self.allocate_oid_in(table.oid)? } else { 0 },
             table: table.oid,
             columns,
             include,

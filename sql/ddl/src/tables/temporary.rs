@@ -1,15 +1,49 @@
-//! Temporary objects: their schema, ON COMMIT actions, and their removal.
+//! Temporary objects: their schema, OIDs and trees, DDL on replicas, ON COMMIT actions, and their removal.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
-use alluvium_syntax::ast::OnCommit as Written;
+use alluvium_storage::TreeId;
+use alluvium_syntax::ast::{Ddl, ObjectKind, OnCommit as Written, ReindexScope};
 
 use crate::drop::Target;
 use crate::transaction::{DdlTransaction, QualifiedName};
 use crate::{DdlContext, in_statement};
+
+/// The message of [`DdlTransaction::require_primary`]. Clients get one that names their statement.
+pub(crate) const NEEDS_PRIMARY: &str = "cannot change a permanent object on a read replica";
+
+/// The kinds of objects that a statement works on.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    #[default]
+    Unknown,
+    /// Temporary ones only.
+    Temporary,
+    Permanent,
+}
+
+/// Whether a replica starts a statement. It still fails with its first change of a permanent object.
+pub(crate) fn may_be_temporary(statement: &Ddl) -> bool {
+    match statement {
+        Ddl::CreateTable(_)
+        | Ddl::CreateTableAs(_)
+        | Ddl::CreateView(_)
+        | Ddl::CreateIndex(_)
+        | Ddl::CreateSequence(_) => true,
+        Ddl::CreateType(_) | Ddl::CreateDomain(_) | Ddl::AlterType(_) | Ddl::AlterDomain(_) => true,
+        Ddl::CreateRoutine(_) | Ddl::AlterRoutine(_) | Ddl::CreateAggregate(_) | Ddl::CreateCast(_) => true,
+        Ddl::CreateOperator(_) | Ddl::AlterOperator(_) | Ddl::CreatePolicy(_) | Ddl::AlterPolicy(_) => true,
+        Ddl::CreateTrigger(_) | Ddl::CreateStatistics(_) | Ddl::AlterTable(_) | Ddl::Truncate(_) => true,
+        Ddl::Drop(_) | Ddl::Grant(_) | Ddl::Comment(_) | Ddl::Vacuum(_) => true,
+        Ddl::AlterObject(alter) => !matches!(alter.kind, ObjectKind::Database | ObjectKind::Role),
+        Ddl::Reindex(reindex) => matches!(reindex.scope, ReindexScope::Index | ReindexScope::Table),
+        _ => false,
+    }
+}
 
 /// Before a commit: empties tables ON COMMIT DELETE ROWS and drops those ON COMMIT DROP.
 pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
@@ -61,10 +95,52 @@ impl DdlTransaction<'_> {
         self.catalog.is_temporary(schema)
     }
 
-    /// False for a temporary table of another session.
-    pub fn can_access(&self, table: &alluvium_catalog::Table) -> bool {
-        !self.is_temporary(table.schema)
-            || self.catalog.schema_oid(self.context.temporary.schema()) == Some(table.schema)
+    pub fn is_on_replica(&self) -> bool {
+        self.context.manager.store().is_standby()
+    }
+
+    /// 25006 on a replica.
+    pub fn require_primary(&self) -> Result<()> {
+        if self.is_on_replica() {
+            Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, NEEDS_PRIMARY))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Notes that the statement works on an object, or in a schema.
+    pub fn note_target(&self, oid: Oid) {
+        let reach = if is_temporary_oid(oid) { Reach::Temporary } else { Reach::Permanent };
+        self.reach.set(self.reach.get().max(reach));
+    }
+
+    /// An OID for an object in a schema, or for a part of an object. It is temporary if `container` is.
+    pub fn allocate_oid_in(&self, container: Oid) -> Result<Oid> {
+        if is_temporary_oid(container) { self.allocate_temporary_oid() } else { self.allocate_oid() }
+    }
+
+    fn allocate_temporary_oid(&self) -> Result<Oid> {
+        self.context.changes.lock().temporary().allocate_oid(self.context.manager.temporary())
+    }
+
+    /// A tree for a table, or for a new table in a schema. It is temporary if `container` is.
+    pub fn create_tree_in(&self, container: Oid) -> Result<TreeId> {
+        let transaction = self.context.transaction;
+        if is_temporary_oid(container) { transaction.create_temporary_tree() } else { transaction.create_tree() }
+    }
+
+    /// Refuses an object that the session's own catalog must not have.
+    pub fn check_temporary(&self, object: &Object) -> Result<()> {
+        match object {
+            Object::Schema(schema) if schema.name != self.context.temporary.schema() => {
+                Err(SqlError::unsupported("renaming a temporary schema"))
+            }
+            // Its pages would never be freed.
+            Object::Table(table) if !table.trees().all(TreeId::is_temporary) => {
+                Err(SqlError::internal("a temporary table has a permanent tree"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// OID of the session's temporary schema, which is created when it is first needed.
@@ -81,7 +157,7 @@ impl DdlTransaction<'_> {
         if let Some(oid) = self.catalog.schema_oid(temporary.schema()) {
             return Ok(oid);
         }
-        let oid = self.allocate_oid()?;
+        let oid = self.allocate_temporary_oid()?;
         self.put(Object::Schema(Schema::temporary(oid, temporary.schema())))?;
         Ok(oid)
     }
@@ -97,7 +173,7 @@ impl DdlTransaction<'_> {
                 Some(schema) if schema.starts_with(TEMPORARY_SCHEMA_PREFIX) => {
                     Err(invalid("cannot create relations in temporary schemas of other sessions"))
                 }
-                _ => self.creation_schema(name),
+                _ => self.require_primary().and_then(|()| self.creation_schema(name)),
             },
         }
     }

@@ -46,9 +46,7 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
         }
         let descendants = match target.only {
             true => Vec::new(),
-            false => {
-                work.lock_chosen_descendants(table.oid, TableLockMode::AccessExclusive, DdlTransaction::can_access)?
-            }
+            false => work.lock_descendants(table.oid, TableLockMode::AccessExclusive)?,
         };
         for oid in std::iter::once(table.oid).chain(descendants) {
             if !tables.contains(&oid) {
@@ -125,7 +123,7 @@ impl DdlTransaction<'_> {
     pub fn prepare_storage(&self, table: &mut Table) -> Result<()> {
         self.resolve_shapes(table)?;
         if table.out_of_line.is_none() && table.columns.iter().any(Column::may_be_long) {
-            table.out_of_line = Some(self.context.transaction.create_tree()?);
+            table.out_of_line = Some(self.create_tree_in(table.oid)?);
         }
         Ok(())
     }
@@ -135,10 +133,10 @@ impl DdlTransaction<'_> {
         let transaction = self.context.transaction;
         let mut table = table.clone();
         transaction.drop_tree(table.tree)?;
-        table.tree = transaction.create_tree()?;
+        table.tree = self.create_tree_in(table.oid)?;
         for index in &mut table.indexes {
             transaction.drop_tree(index.tree())?;
-            *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..Index::clone(index) });
+            *index = Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..Index::clone(index) });
         }
         Ok(table)
     }
@@ -150,8 +148,12 @@ impl DdlTransaction<'_> {
 
     /// Lets a sequence go on from a position, if the transaction commits: the position moves to another row.
     pub fn move_sequence(&mut self, sequence: &Sequence, position: SequencePosition) -> Result<()> {
-        let state = u64::from(self.allocate_oid()?);
+        let state = u64::from(self.allocate_oid_in(sequence.oid)?);
         let moved = Sequence { state, ..sequence.clone() };
+        if self.is_temporary(sequence.schema) {
+            self.context.changes.lock().temporary().sequences.prepare(&moved, position);
+            return self.put(Object::Sequence(moved));
+        }
         let store = self.context.manager.store();
         self.context.manager.sequences().prepare(&**store, self.catalog.counters(), &moved, position)?;
         let key = alluvium_catalog::relations::sequence::key(sequence);

@@ -29,7 +29,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -
     let found = work.lock_relation_if(&name, TableLockMode::ShareRowExclusive, may_create)?;
     let relation = found.ok_or_else(|| undefined_relation(&name))?;
     let mut trigger = Trigger {
-        oid: work.allocate_oid()?,
+        oid: work.allocate_oid_in(relation.oid())?,
         name: statement.name.name.clone(),
         function: 0,
         arguments: statement.arguments.clone(),
@@ -245,7 +245,7 @@ fn constraint(
         (true, false) => Deferral::Immediate,
         (false, false) => Deferral::Never,
     };
-    Ok(TriggerConstraint { oid: work.allocate_oid()?, referenced, deferral })
+    Ok(TriggerConstraint { oid: work.allocate_oid_in(table.oid)?, referenced, deferral })
 }
 
 /// The trigger function of a name, locked against being dropped.

@@ -35,7 +35,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
         checks: Vec::new(),
         program: Default::default(),
     };
-    add_constraints(work, &mut domain, &name.name, &statement.qualifiers.constraints)?;
+    add_constraints(work, &mut domain, schema, &name.name, &statement.qualifiers.constraints)?;
     let has_default = statement.qualifiers.constraints.iter().any(|own| matches!(own.kind, ConstraintKind::Default(_)));
     if let Some(base) = work.catalog.custom_type(data_type.custom).and_then(|found| found.domain())
         && data_type.is_domain()
@@ -43,7 +43,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
     {
         domain.default.clone_from(&base.default);
     }
-    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.role);
     sort_checks(&mut domain);
     let kind = CustomTypeKind::Domain(domain);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;
@@ -54,6 +54,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
 fn add_constraints(
     work: &mut DdlTransaction<'_>,
     domain: &mut Domain,
+    schema: alluvium_catalog::Oid,
     name: &str,
     constraints: &[Constraint],
 ) -> Result<()> {
@@ -86,7 +87,7 @@ fn add_constraints(
                 }
                 let (name, not_valid) =
                     (given.unwrap_or_else(|| free_name(domain, name)), constraint.attributes.not_valid);
-                domain.checks.push(Check { oid: work.allocate_oid()?, name, expression, not_valid });
+                domain.checks.push(Check { oid: work.allocate_oid_in(schema)?, name, expression, not_valid });
             }
             ConstraintKind::Key(key) if key.primary => {
                 return invalid("primary key constraints not possible for domains");
@@ -157,7 +158,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
             if matches!(constraint.kind, ConstraintKind::NotNull(_)) {
                 return Err(SqlError::unsupported("ALTER DOMAIN ADD NOT NULL").with_hint("Use SET NOT NULL."));
             }
-            add_constraints(work, domain, &old.name, std::slice::from_ref(&**constraint))?;
+            add_constraints(work, domain, old.schema, &old.name, std::slice::from_ref(&**constraint))?;
             if let Some(check) = domain.checks.last().filter(|check| !check.not_valid) {
                 work.validate_domain(&old, Some(&check.expression))?;
             }

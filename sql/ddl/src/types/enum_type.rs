@@ -13,6 +13,7 @@ use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
 /// `CREATE TYPE name AS ENUM ('label', …)`
 pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written: &[String]) -> Result<()> {
+    let schema = work.claim_type_name(&name)?;
     let (mut labels, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
     for (number, written) in written.iter().enumerate() {
         alluvium_base::supervision::poll()?;
@@ -20,10 +21,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
         if !seen.insert(written) {
             return Err(repeated_label(&name));
         }
-        labels.push(EnumLabel { oid: work.allocate_oid()?, position: EnumLabel::first_position(number), name });
+        labels.push(EnumLabel {
+            oid: work.allocate_oid_in(schema)?,
+            position: EnumLabel::first_position(number),
+            name,
+        });
     }
-    let schema = work.claim_type_name(&name)?;
-    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.role);
     let kind = CustomTypeKind::Enum(labels);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;
     Ok(())
@@ -83,7 +87,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                     .with_hint("Create a new type with all labels in order, and alter the columns to use it."));
             };
-            labels.insert(at, EnumLabel { oid: work.allocate_oid()?, position, name: label });
+            labels.insert(at, EnumLabel { oid: work.allocate_oid_in(old.oid)?, position, name: label });
             work.put(Object::Type(new))
         }
         TypeAction::RenameValue { from, to } => {

@@ -173,9 +173,7 @@ impl DdlTransaction<'_> {
 
     /// 0A000 if a key of a table contains values of a type: its entries would keep the dropped attribute.
     fn refuse_keys(&self, object: Oid, table: &Table) -> Result<()> {
-        let primary = table.primary_key.iter().flat_map(|key| &key.columns).map(|at| table.columns[*at].data_type);
-        let others = table.indexes.iter().flat_map(|index| index.columns.iter().map(|key| index.data_type(table, key)));
-        if !self.catalog.objects_in(primary.chain(others)).contains(&object) {
+        if !self.catalog.objects_in(table.key_types()).contains(&object) {
             return Ok(());
         }
         let what = format!(

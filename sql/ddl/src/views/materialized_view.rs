@@ -38,7 +38,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
 
     let populated = statement.with_data;
     let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };
-    let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
+    let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
     (table.owner, table.options) = (work.context.role, options);
     table.materialized = Some(Materialized { query: definition, populated });
     for (name, data_type) in columns {

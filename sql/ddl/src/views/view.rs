@@ -68,7 +68,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
     let view = match existing {
         Some(old) => View { columns, origins, collations, query, options, ..View::clone(&old) },
         None => View {
-            oid: work.allocate_oid()?,
+            oid: work.allocate_oid_in(schema)?,
             schema,
             name: name.name,
             owner: work.context.role,

@@ -107,8 +107,7 @@ impl Survey<'_> {
     /// A table that cannot be read is due, so that ANALYZE reports the error and backs off.
     pub fn need_of(&self, table: &Table, state: &mut TableState) -> Need {
         let (server, catalog) = (self.server, self.catalog);
-        let threshold = server.auto_analyze.threshold_of(table).filter(|_| !catalog.is_temporary(table.schema));
-        let Some(threshold) = threshold else { return Need::None };
+        let Some(threshold) = server.auto_analyze.threshold_of(table) else { return Need::None };
         let (runs, now_us) = (server.catalogs.analyses().of(table, catalog, &*server.store), (server.clock)());
         let (changed, last_us) = (runs.changed_rows as f64, runs.manual.last_us.max(runs.automatic.last_us));
         let is_quiet = std::mem::replace(&mut state.changed_rows, runs.changed_rows) == runs.changed_rows;

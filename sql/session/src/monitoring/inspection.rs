@@ -127,7 +127,7 @@ impl Server {
         let catalog = self.catalogs.committed(oid.ok_or_else(unknown)?)?;
         let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
         let transaction = self.store.begin(options, Arc::default())?;
-        let tables = catalog.tables().filter(|table| !table.is_partitioned() && !catalog.is_temporary(table.schema));
+        let tables = catalog.tables().filter(|table| !table.is_partitioned());
         let sizes = tables.map(|table| table_size(&catalog, table, &*transaction)).collect();
         transaction.rollback();
         sizes

@@ -1,6 +1,7 @@
 //! Utility statements that need neither portals nor prepared statements: DDL, LOCK, SET CONSTRAINTS, LISTEN and NOTIFY.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
@@ -45,8 +46,17 @@ impl Runner {
     }
 
     /// Runs DDL in the transaction, and passes on its notices.
-    #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
     pub fn with_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+        if self.context.server.store.is_standby() {
+            self.context.pin_catalog(&self.transaction)?;
+        }
+        self.repaired_catalog()?;
+        self.with_unrepaired_ddl(run)
+    }
+
+    /// The same with the temporary objects as they are.
+    #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
+    pub fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         self.context.note_work(true, true);
         let runner: Arc<dyn StatementRunner> = self.context.clone();
         let eval = self.context.eval_context();
@@ -72,7 +82,9 @@ impl Runner {
             notices: &notices,
             random: &|bytes| rand::rng().fill_bytes(bytes),
         };
+        let is_nested = self.context.is_in_ddl.swap(true, Ordering::Relaxed);
         let result = run(&context);
+        self.context.is_in_ddl.store(is_nested, Ordering::Relaxed);
         for notice in notices.into_inner() {
             self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
         }

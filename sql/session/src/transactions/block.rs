@@ -328,10 +328,11 @@ impl Session {
         }
         // Deferring a check makes a transaction heavy.
         let has_checks = self.context.is_heavy() && !self.context.deferred().is_empty();
-        if !has_checks && self.context.temporary.on_commit().is_empty() {
+        if !has_checks && !self.has_temporary_objects() {
             return Ok(());
         }
-        let checked = self.block.runner().expect("checked above").check_deferred(None);
+        let checked =
+            if has_checks { self.block.runner().expect("checked above").check_deferred(None) } else { Ok(()) };
         checked.and_then(|()| self.run_on_commit()).inspect_err(|_| self.abort_transaction())
     }
 

@@ -1,20 +1,16 @@
-//! Cleanup of temporary objects: at commit, on DISCARD, at the end of the session, and after a crash.
+//! The life of temporary objects: their repair, and their cleanup at commit, on DISCARD and at the end of the session.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Interrupt, TableLockMode, TransactionOptions};
-use alluvium_catalog::{Catalog, CatalogChanges, Oid, TemporaryObjects};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Catalog, CatalogChanges};
 use alluvium_ddl::DdlContext;
 use alluvium_planner::PlannedStatement;
-use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use parking_lot::Mutex;
 
-use crate::{Server, Session};
-
-/// Memory for sorts while objects are dropped, which sorts nothing.
-const WORK_MEM_BYTES: usize = 1 << 16;
+use crate::Session;
+use crate::runner::Runner;
 
 /// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
 pub(crate) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
@@ -28,20 +24,28 @@ impl Session {
         self.context.temporary.is_used()
     }
 
-    /// Does what ON COMMIT asks for.
+    /// Does what ON COMMIT asks for. 0A000 if a permanent object would be left with a reference to a temporary one.
     pub(crate) fn run_on_commit(&mut self) -> Result<()> {
-        // A transaction in the past has written nothing, and its catalog may lack the tables.
+        // A transaction in the past has written nothing, and its catalog lacks the tables.
         let runner = self.block.runner().filter(|runner| !runner.transaction.reads_history());
-        let Some(runner) = runner.filter(|_| !self.context.temporary.on_commit().is_empty()) else { return Ok(()) };
-        runner.transaction.allow_temporary_writes();
-        // Cursors end with the transaction, and can read the old rows until then.
-        runner.with_ddl(|context| {
-            alluvium_ddl::run_on_commit(&DdlContext {
-                tables_in_use: &[],
-                spill_space: context.spill_space.clone(),
-                ..*context
-            })
-        })
+        let Some(runner) = runner.filter(|_| self.has_temporary_objects()) else { return Ok(()) };
+        if !self.context.temporary.on_commit().is_empty() {
+            // Cursors end with the transaction, and can read the old rows until then.
+            runner.with_ddl(|context| {
+                alluvium_ddl::run_on_commit(&DdlContext {
+                    tables_in_use: &[],
+                    spill_space: context.spill_space.clone(),
+                    ..*context
+                })
+            })?;
+        }
+        if !self.context.has_changed_catalog() {
+            return Ok(());
+        }
+        let catalog = self.context.catalog()?;
+        let Some(object) = self.context.changes.lock().permanent_user_of_temporary(&catalog)? else { return Ok(()) };
+        Err(SqlError::unsupported(format!("a dependency of permanent {object} on a temporary object"))
+            .with_hint("Remove the dependency before the transaction commits."))
     }
 
     /// DISCARD TEMP.
@@ -54,48 +58,40 @@ impl Session {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         let schema = self.context.temporary.schema().to_owned();
-        self.transaction()?.allow_temporary_writes();
-        self.runner()?.with_ddl(|context| alluvium_ddl::drop_temporary_schema(context, &schema))
+        self.runner()?.with_unrepaired_ddl(|context| alluvium_ddl::drop_temporary_schema(context, &schema))
     }
 
-    /// At the end of the session. What cannot be dropped now is dropped when the server starts again.
+    /// Frees the definitions and rows at the end of the session.
     pub(crate) fn drop_temporary_objects(&mut self) {
         if self.context.temporary.take_used() {
-            let _ = self.context.server.drop_temporary_schema(self.context.database, self.context.temporary.schema());
+            *self.context.changes.lock() = CatalogChanges::default();
+            self.context.server.store.drop_temporary_trees(&self.context.interrupt);
         }
     }
 }
 
-impl Server {
-    /// Drops what sessions before a crash have left behind.
-    pub(crate) fn drop_left_over_schemas(&self) -> Result<()> {
-        let left_over = self.catalogs.temporary_schemas()?;
-        left_over.iter().try_for_each(|(database, schema)| self.drop_temporary_schema(*database, schema))
+impl Runner {
+    /// The transaction's catalog, in which the temporary objects have followed the changes that other sessions made to permanent ones.
+    #[inline]
+    pub fn repaired_catalog(&self) -> Result<Arc<Catalog>> {
+        let catalog = self.context.catalog()?;
+        if catalog.needs_repair && !self.context.is_in_ddl.load(Ordering::Relaxed) {
+            self.repair()
+        } else {
+            Ok(catalog)
+        }
     }
 
-    fn drop_temporary_schema(&self, database: Oid, schema: &str) -> Result<()> {
-        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        let changes = Mutex::new(CatalogChanges::default());
-        let context = DdlContext {
-            transaction: &transaction,
-            runner: None,
-            tables_in_use: &[],
-            manager: &self.catalogs,
-            changes: &changes,
-            database,
-            role: BOOTSTRAP_ROLE_OID,
-            session_role: BOOTSTRAP_ROLE_OID,
-            search_path: &[],
-            temporary: &TemporaryObjects::new(0),
-            eval: &Arc::new(EvalContext::detached()),
-            work_mem_bytes: WORK_MEM_BYTES,
-            operator_memory: &self.operator_memory,
-            spill_space: self.new_spill_space(),
-            row_ids: &self.row_ids,
-            notices: &Mutex::default(),
-            random: &|_| {},
-        };
-        alluvium_ddl::drop_temporary_schema(&context, schema)?;
-        transaction.commit().map(drop)
+    #[cold]
+    fn repair(&self) -> Result<Arc<Catalog>> {
+        let hint =
+            "Another session has changed objects that temporary ones use. DISCARD TEMP drops all temporary objects.";
+        self.with_unrepaired_ddl(alluvium_ddl::repair_temporary_objects).map_err(|error| error.with_hint(hint))?;
+        let catalog = self.context.catalog()?;
+        if catalog.needs_repair {
+            let message = "could not serialize access due to concurrent schema change";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).with_hint(hint));
+        }
+        Ok(catalog)
     }
 }

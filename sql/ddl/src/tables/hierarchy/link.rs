@@ -62,9 +62,6 @@ impl DdlTransaction<'_> {
                 ));
             }
             (false, true) => return wrong_kind(format!("cannot inherit from temporary relation \"{name}\"")),
-            (true, true) if child.schema != parent.schema => {
-                return wrong_kind("cannot inherit from temporary relation of another session");
-            }
             _ => {}
         }
         if child.oid == parent.oid
@@ -294,9 +291,17 @@ impl DdlTransaction<'_> {
                 format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name),
             );
         }
-        self.change_table(child.oid, |table| table.inheritance.parents.retain(|other| *other != parent.oid))?;
-        self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
-        self.own_orphans(child.oid)
+        // No snapshot of another transaction has a temporary child.
+        if !self.is_temporary(child.schema) {
+            self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
+        }
+        self.disinherit(child.oid, parent.oid)
+    }
+
+    /// Removes a parent from the descriptor of a child.
+    pub fn disinherit(&mut self, child: Oid, parent: Oid) -> Result<()> {
+        self.change_table(child, |table| table.inheritance.parents.retain(|other| *other != parent))?;
+        self.own_orphans(child)
     }
 
     /// Makes the columns and checks that no parent has any more a table's own.

@@ -44,20 +44,10 @@ fn by_names(definition: &Definition, table: &Table) -> Result<String> {
 impl DdlTransaction<'_> {
     /// Locks the descendants of a locked table, and returns them level by level.
     pub fn lock_descendants(&mut self, table: Oid, mode: TableLockMode) -> Result<Vec<Oid>> {
-        self.lock_chosen_descendants(table, mode, |_, _| true)
-    }
-
-    /// [`DdlTransaction::lock_descendants`] for those that pass a test.
-    pub fn lock_chosen_descendants(
-        &mut self,
-        table: Oid,
-        mode: TableLockMode,
-        is_chosen: impl Fn(&Self, &Table) -> bool,
-    ) -> Result<Vec<Oid>> {
         let mut locked = Vec::new();
         loop {
             let descendants = self.catalog.descendants(table).into_iter();
-            let found: Vec<Oid> = descendants.filter(|child| is_chosen(self, child)).map(|child| child.oid).collect();
+            let found: Vec<Oid> = descendants.map(|child| child.oid).collect();
             if found == locked {
                 return Ok(locked);
             }

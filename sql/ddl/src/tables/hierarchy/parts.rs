@@ -209,7 +209,7 @@ impl DdlTransaction<'_> {
                 self.free_name(table.schema, &table.name, &names(parent, &whole.columns).join("_"), "fkey", &taken)
             }
         };
-        let part = ForeignKey { oid: self.allocate_oid()?, name, ..wanted };
+        let part = ForeignKey { oid: self.allocate_oid_in(table.oid)?, name, ..wanted };
         self.validate_foreign_key(table, &part)?;
         let oid = part.oid;
         self.change_table(table.oid, |table| table.foreign_keys.push(part)).map(|()| oid)
@@ -228,8 +228,8 @@ impl DdlTransaction<'_> {
         if let Some(known) = known {
             (part.oid, part.constraint, part.firing) = (known.oid, known.constraint, known.firing);
         } else {
-            part.oid = self.allocate_oid()?;
-            let own = |constraint| self.allocate_oid().map(|oid| TriggerConstraint { oid, ..constraint });
+            part.oid = self.allocate_oid_in(table.oid)?;
+            let own = |constraint| self.allocate_oid_in(table.oid).map(|oid| TriggerConstraint { oid, ..constraint });
             part.constraint = whole.constraint.map(own).transpose()?;
         }
         if let Some(condition) = &whole.condition {

@@ -116,18 +116,9 @@ impl Planner<'_> {
         scan.table.is_partitioned() && bound.any(|index| index.expressions.iter().any(is_same))
     }
 
-    /// A table and its descendants, without the temporary ones of other sessions.
+    /// A table and its descendants.
     fn with_children(&self, table: &Arc<Table>) -> Vec<Arc<Table>> {
-        let catalog = &self.context.catalog;
-        let is_readable = |child: &&Arc<Table>| {
-            !catalog.is_temporary(child.schema)
-                || self
-                    .context
-                    .search_path
-                    .iter()
-                    .any(|schema| catalog.schema_name(child.schema) == Some(schema.as_str()))
-        };
-        std::iter::once(table).chain(catalog.descendants(table.oid).into_iter().filter(is_readable)).cloned().collect()
+        std::iter::once(table).chain(self.context.catalog.descendants(table.oid)).cloned().collect()
     }
 
     /// Adds to `leaves` the partitions of a table that the literals in the predicates do not exclude.

@@ -107,7 +107,7 @@ impl Runner {
         variables: Option<&Variables>,
         unchecked: bool,
     ) -> Result<CachedPlan> {
-        let (catalog, environment) = (self.context.catalog()?, self.context.environment());
+        let (catalog, environment) = (self.repaired_catalog()?, self.context.environment());
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
         let context = PlanContext {
@@ -206,14 +206,14 @@ impl Runner {
         self.context.pin_catalog(transaction)?;
         let read_only = transaction.options().read_only;
         loop {
-            let catalog = self.context.catalog()?;
+            let catalog = self.repaired_catalog()?;
             let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
-            if read_only && plan.planned.writes {
-                if !crate::utility::temporary::writes_only_temporary(&plan.planned, &catalog) {
-                    let message = format!("cannot execute {} in a read-only transaction", plan.tag());
-                    return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
-                }
-                transaction.allow_temporary_writes();
+            if read_only
+                && plan.planned.writes
+                && !crate::utility::temporary::writes_only_temporary(&plan.planned, &catalog)
+            {
+                let message = format!("cannot execute {} in a read-only transaction", plan.tag());
+                return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
             }
             if !prepared.unchecked {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
