@@ -101,7 +101,7 @@ impl Participant {
         matches!(self.role.get(), Some(Role::Writer | Role::Reader))
     }
 
-    /// Its number, if its writes are recorded. Those of a read-only transaction are to temporary tables.
+    /// Its number, if its writes are recorded.
     pub(crate) fn writer(&self) -> Option<MemberId> {
         (self.role.get() == Some(&Role::Writer)).then_some(self.id)
     }
