@@ -28,6 +28,7 @@ pub mod page_reads;
 pub mod plan_options;
 pub mod priority;
 pub mod pruning;
+pub mod read_mostly;
 pub mod scram;
 pub mod stack;
 pub mod store;

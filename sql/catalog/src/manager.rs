@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::read_mostly::ReadMostly;
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 use alluvium_base::supervision::unsupervised;
 use alluvium_storage::Lsn;
@@ -43,7 +44,7 @@ pub const TEMPLATE_DATABASE_OID: Oid = 1;
 pub struct CatalogManager {
     store: Arc<dyn Store>,
     /// Database → newest committed catalog.
-    cached: Mutex<HashMap<Oid, Arc<Catalog>>>,
+    cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
     oids: OidAllocator,
@@ -171,7 +172,7 @@ impl CatalogManager {
             index_builds: IndexBuilds::default(),
             analyses: Analyses::default(),
             temporary: TemporaryRegistry::default(),
-            cached: Mutex::default(),
+            cached: ReadMostly::default(),
             reading_statistics: Mutex::default(),
             store,
         })
@@ -193,7 +194,7 @@ impl CatalogManager {
 
     /// The databases whose catalogs have been read since the start, ascending. Some may have been dropped.
     pub fn databases_in_use(&self) -> Vec<Oid> {
-        let mut databases: Vec<Oid> = self.cached.lock().keys().copied().collect();
+        let mut databases: Vec<Oid> = self.cached.read(|cached| cached.keys().copied().collect());
         databases.sort_unstable();
         databases
     }
@@ -212,7 +213,7 @@ impl CatalogManager {
     pub fn committed(&self, database: Oid) -> Result<Arc<Catalog>> {
         super::descriptor::derived::drop_if_short();
         let version = self.store.catalog_version();
-        let known = match self.cached.lock().get(&database).cloned() {
+        let known = match self.cached.read(|cached| cached.get(&database).cloned()) {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),
             known => known,
         };
@@ -225,18 +226,19 @@ impl CatalogManager {
             _ => None,
         };
         let read = unsupervised(|| self.read(database, known, version))?;
-        let mut cached = self.cached.lock();
-        if !cached.contains_key(&database) {
-            // The catalogs of dropped databases.
-            let present: std::collections::HashSet<Oid> = read.databases().map(|database| database.oid).collect();
-            cached.retain(|known, catalog| present.contains(known) || catalog.version() > read.version());
-        }
-        // Another session may have read it at the same time: all go on with the same one.
-        let newest = cached.entry(database).or_insert_with(|| Arc::clone(&read));
-        if newest.version() < read.version() {
-            *newest = read;
-        }
-        Ok(Arc::clone(newest))
+        self.cached.update(|cached| {
+            if !cached.contains_key(&database) {
+                // The catalogs of dropped databases.
+                let present: std::collections::HashSet<Oid> = read.databases().map(|database| database.oid).collect();
+                cached.retain(|known, catalog| present.contains(known) || catalog.version() > read.version());
+            }
+            // Another session may have read it at the same time: all go on with the same one.
+            let newest = cached.entry(database).or_insert_with(|| Arc::clone(&read));
+            if newest.version() < read.version() {
+                *newest = read;
+            }
+            Ok(Arc::clone(newest))
+        })
     }
 
     /// Ends the changes of a transaction that has committed. Large ones are loaded at once, so that they stay charged.
@@ -252,7 +254,7 @@ impl CatalogManager {
     /// Whether the newest committed catalog of a database has been read.
     pub fn is_current(&self, database: Oid) -> bool {
         let version = self.store.catalog_version();
-        self.cached.lock().get(&database).is_some_and(|catalog| catalog.version() >= version)
+        self.cached.read(|cached| cached.get(&database).is_some_and(|catalog| catalog.version() >= version))
     }
 
     /// The catalog as a transaction sees it: the newest committed one with its own changes and temporary objects on top. The
@@ -299,7 +301,7 @@ impl CatalogManager {
 
     /// A new OID, unique in the cluster and never used before, also after a crash.
     pub fn allocate_oid(&self) -> Result<Oid> {
-        let counters = self.cached.lock().values().next().map(|catalog| catalog.counters());
+        let counters = self.cached.read(|cached| cached.values().next().map(|catalog| catalog.counters()));
         let counters = match counters {
             Some(counters) => counters,
             None => self.committed(POSTGRES_DATABASE_OID)?.counters(),

@@ -64,6 +64,9 @@ pub struct SessionContext {
     pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::statements::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
+    pub(super) validated_plans: Mutex<super::statements::prepared::ValidatedPlans>,
+    /// The last version of the store's catalog for which the database's catalog was found to have been read.
+    catalog_read_at: AtomicU64,
     /// Session state read by the statement that is being planned.
     planning: Mutex<Option<PlanningReads>>,
     pub(super) advisory: Mutex<AdvisoryLocks>,
@@ -134,6 +137,8 @@ impl SessionContext {
             KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, superuser_at: None, now };
         Self {
             environment: Mutex::new(environment),
+            validated_plans: Mutex::default(),
+            catalog_read_at: AtomicU64::new(u64::MAX),
             planning: Mutex::default(),
             listed: Mutex::default(),
             sql_statements: Mutex::default(),
@@ -354,6 +359,20 @@ impl SessionContext {
         known.now.clone()
     }
 
+    /// [`SessionContext::environment`] for a caller that has just taken the catalog, which saves looking it up.
+    pub(super) fn environment_in(&self, catalog: &Catalog) -> Arc<PlanEnvironment> {
+        let changes = self.settings.lock().changes();
+        let has_temporary = self.temporary.is_used();
+        let known = self.environment.lock();
+        if (known.changes, known.has_temporary) == (changes, has_temporary)
+            && known.rights.as_ref().is_some_and(|rights| std::ptr::eq(rights.as_ptr(), catalog))
+        {
+            return known.now.clone();
+        }
+        drop(known);
+        self.environment()
+    }
+
     /// Has the plan environment computed anew when it is next needed.
     pub(super) fn forget_environment(&self) {
         self.environment.lock().changes = u64::MAX;
@@ -379,9 +398,20 @@ impl SessionContext {
         !self.changes.lock().is_empty()
     }
 
+    /// Whether the newest catalog has been read.
+    pub(super) fn is_catalog_at_hand(&self) -> bool {
+        let version = self.server.store.catalog_version();
+        let is_read =
+            self.catalog_read_at.load(Ordering::Relaxed) == version || self.server.catalogs.is_current(self.database);
+        if is_read {
+            self.catalog_read_at.store(version, Ordering::Relaxed);
+        }
+        is_read
+    }
+
     /// The catalog, unless it must be read first.
     pub(super) fn catalog_at_hand(&self) -> Option<Arc<Catalog>> {
-        self.server.catalogs.is_current(self.database).then(|| self.catalog().ok()).flatten()
+        self.is_catalog_at_hand().then(|| self.catalog().ok()).flatten()
     }
 
     /// Runs a routine. Settings that it changes apply to the rest of the calling statement.

@@ -4,6 +4,7 @@
 //! instead, for the microseconds between a statement's last look at the catalog and its snapshot. DDL never waits for a
 //! statement that runs: its snapshot keeps the old state readable. New statistics make no plan wrong, and bypass the gate.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -12,19 +13,20 @@ use tokio::time::Instant;
 /// How long statements that are about to begin may hold up a change of the catalog. Those that take longer are refused.
 const PATIENCE: Duration = Duration::from_millis(100);
 
+/// The bits of the state that count the statements between planning and snapshot.
+const INSIDE: u64 = CHANGING - 1;
+/// Set while a change waits or is published. Only then do statements take the mutex.
+const CHANGING: u64 = 1 << 31;
+/// The unit of the generation, which rises when those inside are not waited for any longer.
+const GENERATION: u64 = 1 << 32;
+
 /// See the module.
 #[derive(Default)]
 pub(crate) struct CatalogGate {
-    state: Mutex<State>,
+    state: AtomicU64,
+    /// Held by a change, except while it waits.
+    changing: Mutex<()>,
     left: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    /// Statements between planning and snapshot.
-    inside: usize,
-    /// Rises when those inside are not waited for any longer.
-    generation: u64,
 }
 
 /// A statement's place inside the gate.
@@ -34,44 +36,46 @@ pub(crate) struct GatePass(u64);
 impl CatalogGate {
     /// Before a statement takes its last look at the catalog.
     pub(crate) fn enter(&self) -> GatePass {
-        let mut state = self.state.lock();
-        state.inside += 1;
-        GatePass(state.generation)
+        let enter = |state: u64| (state & CHANGING == 0).then_some(state + 1);
+        let before = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, enter).unwrap_or_else(|_| {
+            let _not_publishing = self.changing.lock();
+            self.state.fetch_add(1, Ordering::AcqRel)
+        });
+        GatePass(before / GENERATION)
     }
 
     /// When it has its snapshot, or ends without one. False: the catalog has changed in between.
     pub(crate) fn leave(&self, pass: GatePass) -> bool {
-        let mut state = self.state.lock();
-        if pass.0 != state.generation {
-            return false;
-        }
-        state.inside -= 1;
-        if state.inside == 0 {
+        let leave = |state: u64| (state / GENERATION == pass.0).then(|| state - 1);
+        let Ok(before) = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, leave) else { return false };
+        if before & CHANGING != 0 && before & INSIDE == 1 {
+            let _waiting = self.changing.lock();
             self.left.notify_all();
         }
         true
     }
 
-    /// Publishes a change of the catalog while no statement is inside.
+    /// Publishes a change of the catalog while no statement is inside. Changes come one at a time, from the replay of the log.
     pub(crate) fn change(&self, publish: impl FnOnce()) {
-        let mut state = self.state.lock();
+        let mut changing = self.changing.lock();
+        let before = self.state.fetch_or(CHANGING, Ordering::AcqRel);
         let began = Instant::now();
-        while state.inside > 0 {
+        while self.state.load(Ordering::Acquire) & INSIDE != 0 {
             let left = PATIENCE.saturating_sub(began.elapsed());
             if left.is_zero() {
-                state.generation += 1;
-                state.inside = 0;
+                self.state.swap((before & !INSIDE).wrapping_add(GENERATION) | CHANGING, Ordering::AcqRel);
                 break;
             }
-            self.left.wait_for(&mut state, left);
+            self.left.wait_for(&mut changing, left);
         }
         publish();
+        self.state.fetch_and(!CHANGING, Ordering::AcqRel);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::AtomicBool;
 
     use super::*;
 

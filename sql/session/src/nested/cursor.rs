@@ -89,7 +89,7 @@ impl Nested<'_> {
         }
         self.note_started()?;
         let context = &self.runner.context;
-        if let Some(plan) = query.prepared.generic_plan(&context.environment(), &context.catalog()?) {
+        if let Some(plan) = query.prepared.generic_plan(context, &context.catalog()?) {
             self.list_session(&plan)?;
         }
         let name = name.map_or_else(|| self.runner.context.cursors.unused_name(), str::to_owned);

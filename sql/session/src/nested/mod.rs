@@ -241,7 +241,7 @@ impl<'s> Nested<'s> {
         let mut again = false;
         loop {
             let prepared = self.prepare(statement, again)?;
-            if let Some(plan) = prepared.generic_plan(&context.environment(), &context.catalog()?) {
+            if let Some(plan) = prepared.generic_plan(context, &context.catalog()?) {
                 return Ok(plan);
             }
             context.interrupt.check()?;

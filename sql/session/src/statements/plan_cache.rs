@@ -13,113 +13,97 @@
 //!
 //! **Admission:** an entry is made when its statement is seen a second time, so one-off statements take no room.
 //!
+//! **Concurrency:** a lookup takes no lock. A new entry copies the table of its shard.
+//!
 //! **Memory:** a short text can have a large plan, and a cached plan outlives the session that it was counted for. The plans together
 //! may take an eighth of the memory; beyond it the largest go.
 //!
 //! **Choice of plan:** see `sql/session/src/statements/prepared/variants.rs`.
 
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use hashbrown::{Equivalent, HashMap};
-use parking_lot::Mutex;
+use alluvium_base::read_mostly::ReadMostly;
+use hashbrown::HashTable;
 
 use super::plan_dependencies::PlanEnvironment;
 use crate::Prepared;
 
-/// Parts with locks of their own, so that sessions rarely wait for each other.
+/// Parts that are copied separately.
 const SHARDS: usize = 16;
-/// The capacity of half a shard, in statements and in bytes of their text. Beyond it the half that was used longest ago
-/// goes.
-const MAX_STATEMENTS: usize = 128;
-const MAX_BYTES: usize = 128 << 10;
+/// The capacity of a shard, in statements and in bytes of their text. Beyond it the least recently used ones go.
+const MAX_STATEMENTS: usize = 256;
+const MAX_BYTES: usize = 256 << 10;
 /// Longest text kept, bytes.
 pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
 /// Hashes of statements that have come once.
-const SEEN: usize = 1024;
+const SEEN: usize = 16 << 10;
 
-pub(crate) struct Key {
-    text: Box<str>,
-    types: Box<[u32]>,
-    /// The system's own statement: no privileges are asked for.
-    internal: bool,
-    environment: Arc<PlanEnvironment>,
-}
-
-/// [`Key`], borrowed.
+/// The key of a statement.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyRef<'a> {
     pub text: &'a str,
     pub types: &'a [u32],
+    /// The system's own statement: no privileges are asked for.
     pub internal: bool,
     pub environment: &'a Arc<PlanEnvironment>,
 }
 
-impl Key {
-    fn as_ref(&self) -> KeyRef<'_> {
-        KeyRef { text: &self.text, types: &self.types, internal: self.internal, environment: &self.environment }
-    }
+struct Entry {
+    hash: u64,
+    text: Box<str>,
+    types: Box<[u32]>,
+    internal: bool,
+    environment: Arc<PlanEnvironment>,
+    prepared: Arc<Prepared>,
+    /// [`Shard::insertions`] at its last use.
+    used_at: AtomicU64,
 }
 
-impl Hash for KeyRef<'_> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        // Environments differ rarely: they are compared, not hashed.
-        (self.text, self.types, self.environment.database).hash(state);
-    }
-}
-
-impl Hash for Key {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.as_ref().hash(state);
-    }
-}
-
-impl PartialEq for Key {
-    fn eq(&self, other: &Self) -> bool {
-        other.as_ref().equivalent(self)
-    }
-}
-
-impl Eq for Key {}
-
-impl Equivalent<Key> for KeyRef<'_> {
-    fn equivalent(&self, key: &Key) -> bool {
+impl Entry {
+    fn has(&self, key: KeyRef<'_>) -> bool {
         *self.text == *key.text
             && *self.types == *key.types
             && self.internal == key.internal
-            && (Arc::ptr_eq(self.environment, &key.environment) || **self.environment == *key.environment)
+            && (Arc::ptr_eq(&self.environment, key.environment) || self.environment == *key.environment)
     }
 }
 
 /// The server's plan cache.
-#[derive(Default)]
 pub(crate) struct PlanCache {
-    hasher: hashbrown::DefaultHashBuilder,
-    shards: [Mutex<Shard>; SHARDS],
+    hasher: foldhash::quality::RandomState,
+    shards: [ReadMostly<Shard>; SHARDS],
+    seen: Box<[AtomicU64]>,
     /// The memory of the plans that have been made since the shards were last trimmed.
     made_bytes: AtomicUsize,
 }
 
-/// Statements in two halves: a full young half becomes the old one, and what is used there moves to the young one.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Shard {
-    young: HashMap<Key, Arc<Prepared>>,
-    young_bytes: usize,
-    old: HashMap<Key, Arc<Prepared>>,
-    seen: Vec<u64>,
+    entries: HashTable<Arc<Entry>>,
+    insertions: u64,
+}
+
+impl Default for PlanCache {
+    fn default() -> Self {
+        let seen = (0..SEEN).map(|_| AtomicU64::new(0)).collect();
+        Self { hasher: Default::default(), shards: Default::default(), seen, made_bytes: AtomicUsize::new(0) }
+    }
 }
 
 impl PlanCache {
     /// The statement, if it is kept. Whether what it was made from still holds is the caller's to ask.
     pub fn get(&self, key: KeyRef<'_>) -> Option<Arc<Prepared>> {
-        let mut shard = self.shard(self.hasher.hash_one(key));
-        if let Some(found) = shard.young.get(&key) {
-            return Some(found.clone());
-        }
-        let (key, found) = shard.old.remove_entry(&key)?;
-        shard.insert(key, found.clone());
-        Some(found)
+        let hash = self.hash(key);
+        self.shard(hash).read(|shard| {
+            let entry = shard.entries.find(hash, |entry| entry.has(key))?;
+            // A store would take the cache line from the other readers.
+            if entry.used_at.load(Ordering::Relaxed) != shard.insertions {
+                entry.used_at.store(shard.insertions, Ordering::Relaxed);
+            }
+            Some(entry.prepared.clone())
+        })
     }
 
     /// Whether a statement has come before and is worth keeping now; notes that it has come.
@@ -127,24 +111,28 @@ impl PlanCache {
         if key.text.len() > MAX_TEXT_BYTES {
             return false;
         }
-        let hash = self.hasher.hash_one(key);
-        let mut shard = self.shard(hash);
-        if shard.seen.is_empty() {
-            shard.seen.resize(SEEN, 0);
-        }
-        let place = &mut shard.seen[(hash >> 32) as usize % SEEN];
-        std::mem::replace(place, hash) == hash
+        let hash = self.hash(key);
+        self.seen[hash as usize % SEEN].swap(hash, Ordering::Relaxed) == hash
     }
 
     /// Keeps a statement in place of one with the same key.
     pub fn insert(&self, key: KeyRef<'_>, prepared: Arc<Prepared>) {
-        let mut shard = self.shard(self.hasher.hash_one(key));
-        shard.old.remove(&key);
-        let KeyRef { text, types, internal, environment } = key;
-        shard.insert(
-            Key { text: text.into(), types: types.into(), internal, environment: environment.clone() },
-            prepared,
-        );
+        let hash = self.hash(key);
+        self.shard(hash).update(|shard| {
+            shard.entries.retain(|entry| entry.hash != hash || !entry.has(key));
+            shard.make_room(key.text.len());
+            let entry = Entry {
+                hash,
+                text: key.text.into(),
+                types: key.types.into(),
+                internal: key.internal,
+                environment: key.environment.clone(),
+                prepared,
+                used_at: AtomicU64::new(shard.insertions),
+            };
+            shard.entries.insert_unique(hash, Arc::new(entry), |entry| entry.hash);
+            shard.insertions += 1;
+        });
     }
 
     /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
@@ -152,20 +140,25 @@ impl PlanCache {
         let half_bytes = (alluvium_base::memory::limit_bytes() / 16).min(256 << 20);
         if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
             self.made_bytes.store(0, Ordering::Relaxed);
-            self.shards.iter().for_each(|shard| shard.lock().trim(half_bytes / SHARDS));
+            self.shards.iter().for_each(|shard| shard.update(|shard| shard.trim(half_bytes / SHARDS)));
         }
     }
 
-    fn shard(&self, hash: u64) -> parking_lot::MutexGuard<'_, Shard> {
-        self.shards[hash as usize % SHARDS].lock()
+    /// Tenants differ in role or search path, and their plans for one text must not meet in one shard.
+    fn hash(&self, KeyRef { text, types, environment, .. }: KeyRef<'_>) -> u64 {
+        self.hasher.hash_one((text, types, environment.database, environment.role, &environment.search_path))
+    }
+
+    /// The tables use the lowest and the highest bits of a hash.
+    fn shard(&self, hash: u64) -> &ReadMostly<Shard> {
+        &self.shards[(hash >> 32) as usize % SHARDS]
     }
 }
 
 impl Shard {
     /// Removes the statements with the largest plans until the rest take at most so many bytes.
     fn trim(&mut self, most_bytes: usize) {
-        let mut sizes: Vec<usize> =
-            self.young.values().chain(self.old.values()).map(|kept| kept.plan_bytes()).collect();
+        let mut sizes: Vec<usize> = self.entries.iter().map(|entry| entry.prepared.plan_bytes()).collect();
         sizes.sort_unstable();
         let mut sum = 0;
         let overflows = |bytes: &usize| {
@@ -173,18 +166,44 @@ impl Shard {
             sum > most_bytes
         };
         if let Some(too_large) = sizes.into_iter().find(overflows) {
-            [&mut self.young, &mut self.old]
-                .into_iter()
-                .for_each(|half| half.retain(|_, kept| kept.plan_bytes() < too_large));
+            self.entries.retain(|entry| entry.prepared.plan_bytes() < too_large);
         }
     }
 
-    fn insert(&mut self, key: Key, prepared: Arc<Prepared>) {
-        if self.young.len() >= MAX_STATEMENTS || self.young_bytes >= MAX_BYTES {
-            self.old = std::mem::take(&mut self.young);
-            self.young_bytes = 0;
+    /// Evicts statements until one more fits, with a text of so many bytes.
+    fn make_room(&mut self, text_bytes: usize) {
+        let mut bytes = text_bytes + self.entries.iter().map(|entry| entry.text.len()).sum::<usize>();
+        while self.entries.len() >= MAX_STATEMENTS || bytes > MAX_BYTES {
+            let oldest = self.entries.iter().min_by_key(|entry| entry.used_at.load(Ordering::Relaxed));
+            let Some(oldest) = oldest.cloned() else { return };
+            bytes -= oldest.text.len();
+            self.entries.retain(|entry| !Arc::ptr_eq(entry, &oldest));
         }
-        self.young_bytes += key.text.len();
-        self.young.insert(key, prepared);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Inserts one text for so many tenants while the first one uses it. Returns the number of entries that are kept.
+    fn kept(text: &str, tenants: usize, environment: fn(u32) -> PlanEnvironment) -> usize {
+        let (cache, prepared) = (PlanCache::default(), Arc::new(Prepared::new(None)));
+        let environments: Vec<_> = (0..tenants as u32).map(environment).map(Arc::new).collect();
+        let key = |tenant: usize| KeyRef { text, types: &[], internal: false, environment: &environments[tenant] };
+        for tenant in 0..tenants {
+            cache.insert(key(tenant), prepared.clone());
+            assert!(cache.get(key(0)).is_some(), "evicted by tenant {tenant}");
+        }
+        (0..tenants).filter(|tenant| cache.get(key(*tenant)).is_some()).count()
+    }
+
+    #[test]
+    fn tenants_use_all_shards_up_to_their_bounds() {
+        let by_role = |role: u32| PlanEnvironment { role, ..Default::default() };
+        let by_path = |tenant: u32| PlanEnvironment { search_path: vec![format!("s{tenant}")], ..Default::default() };
+        assert_eq!(kept("SELECT", 1000, by_path), 1000);
+        assert_eq!(kept("SELECT", 2 * SHARDS * MAX_STATEMENTS, by_role), SHARDS * MAX_STATEMENTS);
+        assert_eq!(kept(&"x".repeat(MAX_TEXT_BYTES), 1000, by_role), SHARDS * MAX_BYTES / MAX_TEXT_BYTES);
     }
 }

@@ -1,6 +1,7 @@
 //! Plan dependencies: the settings of its session, and the catalog objects that planning read. While both are
 //! unchanged, the plan is valid.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
@@ -47,6 +48,8 @@ pub(crate) struct PlanDependencies {
     routines: u64,
     /// The last catalog that was compared and found to hold the same.
     equal_catalog: Mutex<Weak<Catalog>>,
+    /// Its address, which is read without the mutex. The weak reference keeps other catalogs from getting it.
+    equal_address: AtomicUsize,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -90,7 +93,9 @@ impl PlanDependencies {
         let keeps_types = planned.tables.iter().filter_map(|(oid, _)| catalog.table(*oid)).any(computes);
         let types = (reads.types || keeps_types).then(|| catalog.types_version());
         let routines = catalog.routines_version(&reads.functions);
-        Self { environment, relations, reads, types, routines, equal_catalog: Mutex::new(Arc::downgrade(catalog)) }
+        let equal_catalog = Mutex::new(Arc::downgrade(catalog));
+        let equal_address = AtomicUsize::new(Arc::as_ptr(catalog).addr());
+        Self { environment, relations, reads, types, routines, equal_catalog, equal_address }
     }
 
     /// Whether planning with this catalog, in this environment, would read the same as it did.
@@ -99,7 +104,7 @@ impl PlanDependencies {
         if !same_environment {
             return false;
         }
-        if std::ptr::eq(self.equal_catalog.lock().as_ptr(), Arc::as_ptr(catalog)) {
+        if self.equal_address.load(Ordering::Acquire) == Arc::as_ptr(catalog).addr() {
             return true;
         }
         let path = &environment.search_path;
@@ -112,7 +117,10 @@ impl PlanDependencies {
                 crate::session_functions::find_relation(catalog, name, path).is_ok_and(|found| found == *oid)
             });
         if same {
-            *self.equal_catalog.lock() = Arc::downgrade(catalog);
+            let mut equal = self.equal_catalog.lock();
+            // Before the previous address becomes free.
+            self.equal_address.store(Arc::as_ptr(catalog).addr(), Ordering::Release);
+            *equal = Arc::downgrade(catalog);
         }
         same
     }

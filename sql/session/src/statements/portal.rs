@@ -310,7 +310,7 @@ impl Session {
             return plan.point;
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
-        let Some(plan) = portal.prepared.generic_plan(&self.context.environment(), &catalog) else { return false };
+        let Some(plan) = portal.prepared.generic_plan(&self.context, &catalog) else { return false };
         plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
     }
 

@@ -49,7 +49,7 @@ impl Session {
     /// Starts the statement of a Query message if the plan cache has it: neither parses nor plans. `None`: parse the message
     /// and use [`Session::run_statement`].
     pub fn run_repeated(&mut self, text: &str) -> Result<Option<Columns>> {
-        if text.len() > MAX_TEXT_BYTES || self.context.catalog_at_hand().is_none() {
+        if text.len() > MAX_TEXT_BYTES || !self.context.is_catalog_at_hand() {
             return Ok(None);
         }
         let text = alluvium_syntax::without_semicolon(text);
@@ -169,7 +169,7 @@ impl Session {
     /// The generic plan of a statement, if it is point work.
     fn point_plan(&self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
         let catalog = self.context.catalog().ok()?;
-        prepared.generic_plan(&self.context.environment(), &catalog).filter(|plan| plan.small)
+        prepared.generic_plan(&self.context, &catalog).filter(|plan| plan.small)
     }
 
     /// Rows of the simple query's current statement.

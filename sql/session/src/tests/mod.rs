@@ -22,7 +22,7 @@ use alluvium_types::functions::EvalContext;
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
 use crate::testing::Lines;
 
-fn server() -> Arc<Server> {
+pub(crate) fn server() -> Arc<Server> {
     server_with_clock(Arc::new(|| 0))
 }
 
@@ -32,7 +32,7 @@ fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
     Arc::new(Server::open(store, directory, clock).expect("an empty store opens"))
 }
 
-fn connect(server: &Arc<Server>) -> Session {
+pub(crate) fn connect(server: &Arc<Server>) -> Session {
     connect_as(server, "postgres")
 }
 

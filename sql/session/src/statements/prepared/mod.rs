@@ -2,6 +2,7 @@
 
 mod by_sql;
 mod planning;
+mod validated;
 mod variants;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -19,6 +20,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
+pub(crate) use self::validated::ValidatedPlans;
 use self::variants::Variants;
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
@@ -51,16 +53,14 @@ pub struct Prepared {
     variables: Option<Arc<Variables>>,
     /// A CALL as it runs.
     pub(crate) call: OnceLock<Box<crate::nested::NestedStatement>>,
-    plans: Mutex<Plans>,
+    /// The generic plans, newest first.
+    plans: Mutex<Vec<Arc<CachedPlan>>>,
+    /// Changes with `plans`, and is unique in the process.
+    plans_version: AtomicU64,
+    /// Executions to come that do not begin as point work, because an earlier one read too many rows.
+    long_executions: AtomicU32,
     takes_values: OnceLock<bool>,
     shaped: OnceLock<Shaped>,
-}
-
-#[derive(Default)]
-struct Plans {
-    generic: Vec<Arc<CachedPlan>>,
-    /// Executions to come that do not begin as point work, because an earlier one read too many rows.
-    long_executions: u32,
 }
 
 /// A compiled plan and what it was made from.
@@ -230,7 +230,7 @@ pub(crate) fn takes_values(statement: &Statement, parameters: usize) -> bool {
 
 impl Prepared {
     /// A statement without a plan, parameters or columns.
-    fn new(parsed: Option<ParsedStatement>) -> Self {
+    pub(super) fn new(parsed: Option<ParsedStatement>) -> Self {
         Self {
             parsed,
             parameters: Vec::new(),
@@ -240,6 +240,8 @@ impl Prepared {
             variables: None,
             call: OnceLock::new(),
             plans: Mutex::default(),
+            plans_version: AtomicU64::new(0),
+            long_executions: AtomicU32::new(0),
             takes_values: OnceLock::new(),
             shaped: OnceLock::new(),
         }
@@ -273,27 +275,12 @@ impl Prepared {
 
     /// The estimated memory of its plans.
     pub(crate) fn plan_bytes(&self) -> usize {
-        self.plans
-            .lock()
-            .generic
-            .iter()
-            .map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes))
-            .sum()
-    }
-
-    /// The generic plan, if one is there that still holds.
-    pub(crate) fn generic_plan(
-        &self,
-        environment: &Arc<PlanEnvironment>,
-        catalog: &Arc<Catalog>,
-    ) -> Option<Arc<CachedPlan>> {
-        let plans = self.plans.lock();
-        plans.generic.iter().find(|plan| plan.holds(environment, catalog)).cloned()
+        self.plans.lock().iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
     }
 
     /// Its command tag without the number of rows, if it has a plan.
     pub(crate) fn tag(&self) -> Option<&'static str> {
-        self.plans.lock().generic.first().map(|plan| plan.tag())
+        self.plans.lock().first().map(|plan| plan.tag())
     }
 
     /// Whether it is a query or a data change.
@@ -320,26 +307,27 @@ impl Prepared {
     }
 
     fn keep_plan(&self, plan: Arc<CachedPlan>) {
+        static NEXT_VERSION: AtomicU64 = AtomicU64::new(1);
         let mut plans = self.plans.lock();
-        plans.generic.retain(|kept| kept.dependencies.environment != plan.dependencies.environment);
-        plans.generic.truncate(MAX_GENERIC_PLANS - 1);
-        plans.generic.insert(0, plan);
+        plans.retain(|kept| kept.dependencies.environment != plan.dependencies.environment);
+        plans.truncate(MAX_GENERIC_PLANS - 1);
+        plans.insert(0, plan);
+        self.plans_version.store(NEXT_VERSION.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Whether the next execution begins as point work although `plan` reads ranges, because recent ranges were short.
     pub(crate) fn expects_short_ranges(&self, plan: &CachedPlan) -> bool {
-        plan.reads_ranges && self.plans.lock().long_executions == 0
+        plan.reads_ranges && self.long_executions.load(Ordering::Relaxed) == 0
     }
 
     /// Notes that an execution has read more rows than point work may.
     pub(crate) fn note_long_execution(&self) {
-        self.plans.lock().long_executions = EXECUTIONS_AFTER_LONG;
+        self.long_executions.store(EXECUTIONS_AFTER_LONG, Ordering::Relaxed);
     }
 
     /// Notes an execution of a plan that reads ranges.
     pub(crate) fn note_range_read(&self) {
-        let mut plans = self.plans.lock();
-        plans.long_executions = plans.long_executions.saturating_sub(1);
+        _ = self.long_executions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }
 }
 
@@ -436,7 +424,7 @@ impl Session {
     /// Parse message for a statement of the plan cache, which needs no parsing and planning. False: use
     /// [`Session::prepare`].
     pub fn prepare_known(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<bool> {
-        if self.is_taken(name) || self.context.catalog_at_hand().is_none() {
+        if self.is_taken(name) || !self.context.is_catalog_at_hand() {
             return Ok(false);
         }
         let Some(prepared) = self.known(text, hints, false)? else { return Ok(false) };

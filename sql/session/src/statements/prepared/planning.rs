@@ -178,7 +178,7 @@ impl Runner {
     ) -> Result<Option<Arc<CachedPlan>>> {
         let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
         let transaction = &self.transaction;
-        let usable = prepared.generic_plan(&self.context.environment(), catalog);
+        let usable = prepared.generic_plan(&self.context, catalog);
         let generic = match usable.filter(|plan| plan.still_fits_sizes(&**transaction)) {
             Some(plan) => plan,
             None => {

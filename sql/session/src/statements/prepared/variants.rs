@@ -4,15 +4,14 @@
 //! similar estimates ([`ValueClassifier`]). When a class first occurs both are made, and the class plan is kept unless the custom one
 //! saves more than planning costs. Point work that is the same for all values has no variants, and is not classified.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::binder::Bound;
 use alluvium_planner::{PlanContext, PlannedStatement, ValueClass, ValueClassifier, plan_for_class, plan_for_values};
 use alluvium_settings::PlanCacheMode;
 use alluvium_types::Datum;
-use parking_lot::Mutex;
 
 use super::{CachedPlan, Prepared};
 use crate::SessionContext;
@@ -31,15 +30,15 @@ const COST_TOLERANCE: f64 = 1.1;
 pub(super) struct Variants {
     bound: Bound,
     classifier: Arc<ValueClassifier>,
-    state: Mutex<State>,
+    /// Filled in order and never changed, so that executions take no lock.
+    classes: Box<[OnceLock<Box<(ValueClass, Choice)>>; MAX_CLASSES]>,
+    /// The choice for the previous execution: the position of a class, or one of the constants below.
+    last: AtomicUsize,
 }
 
-#[derive(Default)]
-struct State {
-    classes: Vec<(ValueClass, Choice)>,
-    /// The choice for the previous execution.
-    last: Option<Choice>,
-}
+const LAST_GENERIC: usize = MAX_CLASSES;
+const LAST_CUSTOM: usize = MAX_CLASSES + 1;
+const NEVER_RUN: usize = MAX_CLASSES + 2;
 
 /// The plan for some values.
 #[derive(Clone)]
@@ -59,13 +58,45 @@ impl Variants {
     pub fn of(generic: &CachedPlan, bound: Bound) -> Option<Self> {
         let classifier = generic.planned.classifier.clone()?;
         let is_small = generic.small && (generic.planned.plan.has_point_shape() || !classifier.has_large_classes());
-        (bound.needs_values || !is_small).then(|| Self { bound, classifier, state: Mutex::default() })
+        (bound.needs_values || !is_small).then(|| Self {
+            bound,
+            classifier,
+            classes: Box::default(),
+            last: AtomicUsize::new(NEVER_RUN),
+        })
+    }
+
+    fn classes(&self) -> impl Iterator<Item = &(ValueClass, Choice)> {
+        self.classes.iter().map_while(|slot| slot.get().map(|class| &**class))
+    }
+
+    fn last(&self) -> Option<Choice> {
+        match self.last.load(Ordering::Acquire) {
+            NEVER_RUN => None,
+            LAST_GENERIC => Some(Choice::Generic),
+            LAST_CUSTOM => Some(Choice::Custom),
+            position => self.classes[position].get().map(|class| class.1.clone()),
+        }
+    }
+
+    fn set_last(&self, choice: &Choice) {
+        let last = match choice {
+            Choice::Generic => LAST_GENERIC,
+            Choice::Custom => LAST_CUSTOM,
+            Choice::Class(plan) => self
+                .classes()
+                .position(|(_, kept)| matches!(kept, Choice::Class(kept) if Arc::ptr_eq(kept, plan)))
+                .unwrap_or(LAST_CUSTOM),
+        };
+        // A store would take the cache line from the other sessions.
+        if self.last.load(Ordering::Relaxed) != last {
+            self.last.store(last, Ordering::Release);
+        }
     }
 
     /// The estimated memory of the class plans.
     pub fn bytes(&self) -> usize {
-        let state = self.state.lock();
-        state.classes.iter().map(|(_, choice)| if let Choice::Class(plan) = choice { plan.bytes } else { 0 }).sum()
+        self.classes().map(|(_, choice)| if let Choice::Class(plan) = choice { plan.bytes } else { 0 }).sum()
     }
 
     /// The choice, if it does not depend on the values.
@@ -84,10 +115,9 @@ impl Variants {
             return Lookup::Known(choice);
         }
         let class = self.classifier.classify(values, &context.eval_context());
-        let state = self.state.lock();
-        match state.classes.iter().find(|(known, _)| *known == class) {
+        match self.classes().find(|(known, _)| *known == class) {
             Some((_, choice)) => Lookup::Known(choice.clone()),
-            None if state.classes.len() >= MAX_CLASSES => Lookup::Known(Choice::Custom),
+            None if self.classes().count() == MAX_CLASSES => Lookup::Known(Choice::Custom),
             None => Lookup::New(class),
         }
     }
@@ -97,7 +127,7 @@ impl CachedPlan {
     /// The plan that the next execution of this generic plan will probably run; `None` if it will probably be planned.
     pub fn likely_variant(self: Arc<Self>, context: &SessionContext) -> Option<Arc<Self>> {
         let Some(variants) = &self.variants else { return Some(self) };
-        let choice = variants.forced(context).or_else(|| variants.state.lock().last.clone())?;
+        let choice = variants.forced(context).or_else(|| variants.last())?;
         match choice {
             Choice::Generic => Some(self),
             Choice::Class(plan) => Some(plan),
@@ -128,11 +158,11 @@ impl Runner {
             Lookup::Known(Choice::Class(plan)) => (Choice::Class(plan.clone()), plan),
             // A socket thread does not plan: the statement starts again elsewhere.
             _ if self.context.is_quick.load(Ordering::Relaxed) => return Err(SqlError::beyond_allowance()),
-            Lookup::New(class) if variants.state.lock().last.is_some() => planning.add_class(class)?,
+            Lookup::New(class) if variants.last().is_some() => planning.add_class(class)?,
             // The first execution may be the only one.
             Lookup::New(_) | Lookup::Known(Choice::Custom) => (Choice::Custom, planning.custom_plan()?),
         };
-        variants.state.lock().last = Some(choice);
+        variants.set_last(&choice);
         Ok(plan)
     }
 
@@ -164,7 +194,7 @@ impl Planning<'_> {
 
     /// Decides how a class runs from now on. Also returns the custom plan that the decision needed.
     fn add_class(&self, class: ValueClass) -> Result<(Choice, Arc<CachedPlan>)> {
-        let (Variants { bound, classifier, state }, custom) = (self.variants, self.custom_plan()?);
+        let (Variants { bound, classifier, classes, .. }, custom) = (self.variants, self.custom_plan()?);
         let planning_cost = PLANNING_COST * (custom.planned.tables.len() + 1) as f64;
         let suffices = |plan: &CachedPlan| plan.cost() <= custom.cost() * COST_TOLERANCE + planning_cost;
         let choice = if classifier.is_trivial() {
@@ -177,9 +207,10 @@ impl Planning<'_> {
             if suffices(&plan) { Choice::Class(plan) } else { Choice::Custom }
         };
         // Other sessions may have added classes meanwhile.
-        let mut state = state.lock();
-        if state.classes.len() < MAX_CLASSES && state.classes.iter().all(|(known, _)| *known != class) {
-            state.classes.push((class, choice.clone()));
+        for slot in classes.iter() {
+            if slot.get_or_init(|| Box::new((class.clone(), choice.clone()))).0 == class {
+                break;
+            }
         }
         Ok((choice, custom))
     }
