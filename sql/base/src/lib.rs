@@ -32,6 +32,8 @@ pub mod read_mostly;
 pub mod scram;
 pub mod stack;
 pub mod store;
+pub mod striped;
 pub mod supervision;
 pub mod testing;
+pub mod tree_counters;
 mod wait;

@@ -215,7 +215,7 @@ impl SessionContext {
         if let Some(number) = self.transaction_number() {
             return Ok(number);
         }
-        let number = self.with_numbers(|numbers, source| numbers.allocate(source))?;
+        let number = self.with_numbers(|numbers, source| numbers.allocate(self.activity.process, source))?;
         self.state.lock().transaction_number = Some(number);
         Ok(number)
     }
@@ -260,7 +260,7 @@ impl SessionContext {
         self.end_exports();
         let number = std::mem::take(&mut *self.state.lock()).transaction_number;
         if let Some(number) = number {
-            self.server.catalogs.transactions().end(number, commit);
+            self.server.catalogs.transactions().end(self.activity.process, number, commit);
         }
         let changes = self.changes.lock().end(committed);
         if !committed {

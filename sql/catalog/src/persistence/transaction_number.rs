@@ -3,13 +3,16 @@
 //! They come from blocks that are reserved in the counters tree before use, so no number repeats after a restart or a failover,
 //! or in the history of a branch. The outcomes of the latest transactions are kept in
 //! memory, so that a snapshot, which is an LSN, can be told in numbers.
+//!
+//! A writer locks only the stripe of its session, and passes outcomes on in batches. The functions that read them lock all stripes.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Store, Transaction};
+use alluvium_base::striped::Striped;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -22,11 +25,18 @@ const FIRST: u64 = 3;
 const BLOCK: u64 = 4096;
 /// Commits whose LSNs are kept, and rollbacks that are kept.
 const OUTCOMES: usize = 1 << 16;
+/// Outcomes that a stripe passes on at once.
+const BATCH: usize = 64;
 
 /// The numbers of one primary.
 #[derive(Default)]
 pub struct TransactionNumbers {
-    /// Never held during a wait: every writer takes it, also on the threads of the runtime.
+    /// The next number. It is taken under the mutex of a stripe, so a holder of all stripes finds every earlier one.
+    next: AtomicU64,
+    /// The end of the durably reserved numbers. It changes under `states`, and only when they are used up.
+    reserved_until: AtomicU64,
+    stripes: Striped<Stripe>,
+    /// Locked after the stripes. Never held during a wait: writers take it also on the threads of the runtime.
     states: Mutex<States>,
 }
 
@@ -41,15 +51,26 @@ pub struct NumberSource<'a> {
 }
 
 #[derive(Default)]
+struct Stripe {
+    /// Each with the LSN of its commit, which snapshots may see before the transaction has ended.
+    running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
+    /// Outcomes that [`States`] does not have yet, as [`TransactionNumbers::end`] got them.
+    ended: Vec<(u64, Option<Lsn>)>,
+}
+
+struct Commit {
+    number: u64,
+    lsn: Lsn,
+    /// The greatest LSN of this one and of all that were recorded before it.
+    greatest_lsn: Lsn,
+}
+
+#[derive(Default)]
 struct States {
-    /// Durably reserved and not yet given out.
-    block: Range<u64>,
     /// The first number of the next block, and the LSN of its reservation.
     spare: Option<(u64, Lsn)>,
-    /// Each with the LSN of its commit, which snapshots may see before the transaction has ended.
-    running: BTreeMap<u64, Arc<OnceLock<Lsn>>>,
-    /// The latest commits, in the order of the log.
-    commits: VecDeque<(Lsn, u64)>,
+    /// The latest commits, in the order in which they were recorded.
+    commits: VecDeque<Commit>,
     /// The newest commit that is no longer among them.
     forgotten: u64,
     aborted: BTreeSet<u64>,
@@ -60,8 +81,42 @@ struct States {
 impl States {
     /// The transactions that have ended with a commit after an LSN.
     fn committed_after(&self, at: Lsn) -> impl Iterator<Item = u64> {
-        self.commits.iter().rev().take_while(move |(lsn, _)| *lsn > at).map(|(_, number)| *number)
+        let recent = self.commits.iter().rev().take_while(move |commit| commit.greatest_lsn > at);
+        recent.filter(move |commit| commit.lsn > at).map(|commit| commit.number)
     }
+
+    /// Takes over the outcomes of a stripe.
+    fn record(&mut self, stripe: &mut Stripe) {
+        for (number, commit) in stripe.ended.drain(..) {
+            match commit {
+                Some(Lsn(0)) => {}
+                Some(lsn) => {
+                    if self.commits.len() == OUTCOMES
+                        && let Some(oldest) = self.commits.pop_front()
+                    {
+                        self.forgotten = self.forgotten.max(oldest.lsn.0);
+                    }
+                    let greatest_lsn = self.commits.back().map_or(lsn, |last| last.greatest_lsn.max(lsn));
+                    self.commits.push_back(Commit { number, lsn, greatest_lsn });
+                }
+                None => {
+                    if self.aborted.len() == OUTCOMES
+                        && let Some(oldest) = self.aborted.pop_first()
+                    {
+                        self.known_from = self.known_from.max(oldest + 1);
+                    }
+                    self.aborted.insert(number);
+                }
+            }
+        }
+    }
+}
+
+/// All transactions at one moment.
+struct Census<'a> {
+    next: u64,
+    running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
+    states: MutexGuard<'a, States>,
 }
 
 impl TransactionNumbers {
@@ -85,10 +140,10 @@ impl TransactionNumbers {
         transaction.keep_locks_if(&mut reserve).map(drop)
     }
 
-    /// The states, with a block that is not used up. Another round is needed only if other transactions have used a whole block.
-    fn filled(&self, source: NumberSource<'_>) -> Result<MutexGuard<'_, States>> {
+    /// Begins the next block if this one is used up. Another round is needed only if other transactions have used a whole block.
+    fn fill(&self, source: NumberSource<'_>) -> Result<()> {
         let mut states = self.states.lock();
-        while states.block.is_empty() {
+        while self.next.load(Ordering::Acquire) == self.reserved_until.load(Ordering::Acquire) {
             let Some((first, lsn)) = states.spare else {
                 MutexGuard::unlocked(&mut states, || self.reserve(source))?;
                 continue;
@@ -96,67 +151,70 @@ impl TransactionNumbers {
             // A client may keep the number although its transaction never commits.
             MutexGuard::unlocked(&mut states, || source.store.block_until_durable(lsn))?;
             if states.spare.take_if(|spare| spare.0 == first).is_some() {
-                if states.block.end != first {
+                if self.next.swap(first, Ordering::AcqRel) != first {
                     states.known_from = first;
                 }
-                states.block = first..first + BLOCK;
+                self.reserved_until.store(first + BLOCK, Ordering::Release);
             }
         }
-        Ok(states)
+        Ok(())
     }
 
-    /// The next number, whose transaction counts as running until [`TransactionNumbers::end`]. It is never given out twice.
-    pub fn allocate(&self, source: NumberSource<'_>) -> Result<u64> {
-        let commit = source.transaction.commit_lsn();
-        let mut states = self.filled(source)?;
-        let number = states.block.next().expect("the block was filled");
-        states.running.insert(number, commit);
-        let is_half_used = states.block.end - number == BLOCK / 2;
-        drop(states);
-        // An early reservation is durable when it is needed, so writers do not wait for it.
-        if is_half_used {
-            self.reserve(source).inspect_err(|_| self.end(number, None))?;
+    fn census(&self, source: NumberSource<'_>) -> Result<Census<'_>> {
+        self.fill(source)?;
+        let mut stripes: Vec<_> = self.stripes.lock_each().collect();
+        let (mut states, mut running) = (self.states.lock(), Vec::new());
+        for stripe in &mut stripes {
+            states.record(stripe);
+            running.extend_from_slice(&stripe.running);
         }
-        Ok(number)
+        Ok(Census { next: self.next.load(Ordering::Acquire), running, states })
+    }
+
+    /// The next number, for the transaction of a process. It counts as running until [`TransactionNumbers::end`], and is never
+    /// given out twice.
+    pub fn allocate(&self, process: u32, source: NumberSource<'_>) -> Result<u64> {
+        let commit = source.transaction.commit_lsn();
+        loop {
+            let mut stripe = self.stripes.lock(process);
+            let end = self.reserved_until.load(Ordering::Acquire);
+            let take = |next: u64| (next < end).then_some(next + 1);
+            let Ok(number) = self.next.fetch_update(Ordering::AcqRel, Ordering::Acquire, take) else {
+                drop(stripe);
+                self.fill(source)?;
+                continue;
+            };
+            stripe.running.push((number, commit));
+            drop(stripe);
+            // An early reservation is durable when it is needed, so writers do not wait for it.
+            if end - number == BLOCK / 2 {
+                self.reserve(source).inspect_err(|_| self.end(process, number, None))?;
+            }
+            return Ok(number);
+        }
     }
 
     /// Records the LSN of a transaction's commit, which is 0 if it wrote nothing, or with `None` its rollback.
-    pub fn end(&self, number: u64, commit: Option<Lsn>) {
-        let states = &mut *self.states.lock();
-        states.running.remove(&number);
-        match commit {
-            Some(Lsn(0)) => {}
-            Some(lsn) => {
-                if states.commits.len() == OUTCOMES
-                    && let Some((oldest, _)) = states.commits.pop_front()
-                {
-                    states.forgotten = states.forgotten.max(oldest.0);
-                }
-                let place = states.commits.len() - states.committed_after(lsn).count();
-                states.commits.insert(place, (lsn, number));
-            }
-            None => {
-                if states.aborted.len() == OUTCOMES
-                    && let Some(oldest) = states.aborted.pop_first()
-                {
-                    states.known_from = states.known_from.max(oldest + 1);
-                }
-                states.aborted.insert(number);
-            }
+    pub fn end(&self, process: u32, number: u64, commit: Option<Lsn>) {
+        let mut stripe = self.stripes.lock(process);
+        stripe.running.retain(|(other, _)| *other != number);
+        stripe.ended.push((number, commit));
+        if stripe.ended.len() == BATCH {
+            self.states.lock().record(&mut stripe);
         }
     }
 
     /// `xmin`, `xmax`, and the transactions other than `own` whose writes a snapshot at an LSN may yet lack.
     pub fn snapshot(&self, at: Lsn, own: Option<u64>, source: NumberSource<'_>) -> Result<Vec<u64>> {
-        let states = self.filled(source)?;
+        let Census { next, running, states } = self.census(source)?;
         if states.forgotten > at.0 {
             return Err(SqlError::new(SqlState::new("72000"), "snapshot too old"));
         }
-        let running = states.running.iter().filter(|(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
+        let running = running.iter().filter(|(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
         let mut unseen: BTreeSet<u64> = running.map(|(number, _)| *number).collect();
         unseen.extend(states.committed_after(at));
         // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
-        let mut xmax = states.block.start;
+        let mut xmax = next;
         while unseen.remove(&(xmax - 1)) {
             xmax -= 1;
         }
@@ -166,8 +224,8 @@ impl TransactionNumbers {
 
     /// The answer of `pg_xact_status`; `None` if the outcome is no longer known.
     pub fn status(&self, number: u64, source: NumberSource<'_>) -> Result<Option<&'static str>> {
-        let states = self.filled(source)?;
-        if number >= states.block.start {
+        let Census { next, running, states } = self.census(source)?;
+        if number >= next {
             return Err(SqlError::new(
                 SqlState::INVALID_PARAMETER_VALUE,
                 format!("transaction ID {number} is in the future"),
@@ -175,8 +233,8 @@ impl TransactionNumbers {
         }
         // A synchronous commit counts only when it is durable.
         let visible = source.store.visible_lsn();
-        Ok(match states.running.get(&number) {
-            Some(commit) if commit.get().is_some_and(|lsn| *lsn <= visible) => Some("committed"),
+        Ok(match running.iter().find(|(other, _)| *other == number) {
+            Some((_, commit)) if commit.get().is_some_and(|lsn| *lsn <= visible) => Some("committed"),
             Some(_) => Some("in progress"),
             None if states.aborted.contains(&number) => Some("aborted"),
             None if states.committed_after(visible).any(|other| other == number) => Some("in progress"),
@@ -202,11 +260,26 @@ mod tests {
 
         let (numbers, writer) = (TransactionNumbers::default(), store.begin(options, Arc::default())?);
         let source = NumberSource { transaction: &*writer, store: &store, counters: &|| Ok(counters) };
-        let number = numbers.allocate(source)?;
+        let number = numbers.allocate(1, source)?;
         writer.create_tree()?;
         let commit = writer.commit()?.expect("it made a tree");
         assert_eq!(numbers.snapshot(before, None, source)?, [number, number]);
         assert_eq!(numbers.snapshot(commit, None, source)?, [number + 1, number + 1]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_snapshot_finds_commits_that_were_recorded_out_of_order() -> Result<()> {
+        let store = MemoryStore::new();
+        let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
+        let counters = transaction.create_tree()?;
+        let source = NumberSource { transaction: &*transaction, store: &store, counters: &|| Ok(counters) };
+        let numbers = TransactionNumbers::default();
+        let running = numbers.allocate(3, source)?;
+        let (late, early) = (numbers.allocate(1, source)?, numbers.allocate(2, source)?);
+        numbers.end(2, early, Some(Lsn(10)));
+        numbers.end(1, late, Some(Lsn(20)));
+        assert_eq!(numbers.snapshot(Lsn(15), None, source)?, [running, early + 1, running, late]);
         Ok(())
     }
 
@@ -218,19 +291,20 @@ mod tests {
         let source = NumberSource { transaction: &*transaction, store: &store, counters: &|| Ok(counters) };
         let (numbers, lsn) = (TransactionNumbers::default(), store.durable_lsn());
         for (commit, status) in [(Some(lsn), Some("committed")), (None, None)] {
-            let first = numbers.allocate(source)?;
-            numbers.end(first, commit);
+            let first = numbers.allocate(1, source)?;
+            numbers.end(1, first, commit);
             for expected in (first + 1..).take(OUTCOMES) {
-                assert_eq!(numbers.allocate(source)?, expected);
-                numbers.end(expected, commit);
+                assert_eq!(numbers.allocate(1, source)?, expected);
+                numbers.end(1, expected, commit);
             }
+            assert!(numbers.stripes.lock(1).ended.len() < BATCH);
             assert_eq!(numbers.status(first, source)?, status);
         }
         assert_eq!(numbers.snapshot(Lsn(1), None, source).unwrap_err().code(), "72000");
 
-        let (last, successor) = (numbers.allocate(source)?, TransactionNumbers::default());
+        let (last, successor) = (numbers.allocate(1, source)?, TransactionNumbers::default());
         assert_eq!(numbers.status(last - 1, source)?, Some("aborted"));
-        assert!(successor.allocate(source)? > last);
+        assert!(successor.allocate(1, source)? > last);
         assert_eq!(successor.status(last, source)?, None);
         Ok(())
     }

@@ -3,8 +3,12 @@
 //! A value is given out only from a block that has been written to the counters tree and is durable. Blocks
 //! begin at `FIRST_BLOCK` values and double while the sequence stays busy, so that a bulk insert does not
 //! wait for the log every 32 rows; a crash loses what was left of the block, as in Postgres.
+//!
+//! Sessions take the values of a block by one atomic addition each. They lock the sequence only to get the next block, or to
+//! fill their CACHE.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::pruning::Pruning;
@@ -30,6 +34,48 @@ struct State {
     reserved: u64,
     /// Size of the last block.
     block: u64,
+    /// Reserved values that sessions are taking. The other fields do not count them until [`State::close_run`].
+    run: Option<Arc<Run>>,
+}
+
+/// Reserved values that follow each other without a wraparound.
+struct Run {
+    definition: Definition,
+    /// The value before the first one.
+    base: i64,
+    values: u64,
+    /// At least `values` once the run is used up or closed.
+    taken: AtomicU64,
+}
+
+/// The properties of a sequence that its values depend on.
+#[derive(PartialEq)]
+struct Definition {
+    state: u64,
+    increment: i64,
+    limit: i64,
+}
+
+impl Definition {
+    fn of(sequence: &Sequence) -> Self {
+        let Sequence { state, increment, min, max, .. } = *sequence;
+        Self { state, increment, limit: if increment > 0 { max } else { min } }
+    }
+}
+
+impl Run {
+    fn take(&self, sequence: &Sequence) -> Option<i64> {
+        if self.definition != Definition::of(sequence) {
+            return None;
+        }
+        let taken = self.taken.fetch_add(1, Ordering::Relaxed);
+        (taken < self.values).then(|| self.value_after(taken + 1))
+    }
+
+    /// The product may overflow, but the sum is within the limit.
+    fn value_after(&self, steps: u64) -> i64 {
+        self.base.wrapping_add(self.definition.increment.wrapping_mul(steps.cast_signed()))
+    }
 }
 
 /// The sequences of a store.
@@ -48,6 +94,8 @@ pub struct SequenceSession {
     last: Option<Oid>,
     /// Sequence → values taken for CACHE and not yet given out, with the state they belong to.
     cached: HashMap<Oid, (u64, Vec<i64>)>,
+    /// Sequence without a CACHE → the run that it last took a value from.
+    runs: HashMap<Oid, Arc<Run>>,
 }
 
 impl Sequences {
@@ -68,8 +116,14 @@ impl Sequences {
         if cached.0 != sequence.state {
             *cached = (sequence.state, Vec::new());
         }
-        let value = match cached.1.pop() {
+        let value = match cached.1.pop().or_else(|| session.runs.get(&sequence.oid)?.take(sequence)) {
             Some(value) => value,
+            None if sequence.cache == 1 => {
+                let state = self.state(store, counters, sequence);
+                let (value, run) = state.lock().join_run(store, counters, sequence)?;
+                session.runs.insert(sequence.oid, run);
+                value
+            }
             None => {
                 let state = self.state(store, counters, sequence);
                 let mut state = state.lock();
@@ -103,9 +157,10 @@ impl Sequences {
         check_bounds(sequence, value)?;
         let state = self.state(store, counters, sequence);
         let mut state = state.lock();
+        state.close_run();
         let lsn = store.put_immediate(counters, &key(sequence), encode(position))?;
         store.block_until_durable(lsn)?;
-        *state = State { position: Some(position), reserved: 0, block: 0 };
+        *state = State { position: Some(position), reserved: 0, block: 0, run: None };
         session.cached.remove(&sequence.oid);
         if position.is_called {
             session.current.insert(sequence.oid, value);
@@ -177,8 +232,40 @@ impl Sequence {
     }
 }
 
+impl Drop for State {
+    fn drop(&mut self) {
+        // A later `setval` could not reach the run of a state that was pruned.
+        self.close_run();
+    }
+}
+
 impl State {
+    /// The next value, and the run that has those after it.
+    fn join_run(&mut self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<(i64, Arc<Run>)> {
+        if let Some(run) = &self.run
+            && let Some(value) = run.take(sequence)
+        {
+            return Ok((value, Arc::clone(run)));
+        }
+        let (base, definition) = (self.advance(store, counters, sequence)?, Definition::of(sequence));
+        let until_limit = (i128::from(definition.limit) - i128::from(base)) / i128::from(definition.increment);
+        let values = until_limit.clamp(0, i128::from(self.reserved)) as u64;
+        let run = Arc::new(Run { definition, base, values, taken: AtomicU64::new(0) });
+        self.run = Some(Arc::clone(&run));
+        Ok((base, run))
+    }
+
+    /// Takes back the values that are left of the run.
+    fn close_run(&mut self) {
+        if let Some(run) = self.run.take() {
+            let taken = run.taken.swap(run.values, Ordering::Relaxed).min(run.values);
+            self.position = Some(SequencePosition { last_value: run.value_after(taken), is_called: true });
+            self.reserved -= taken;
+        }
+    }
+
     fn position(&mut self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<SequencePosition> {
+        self.close_run();
         if let Some(position) = self.position {
             return Ok(position);
         }

@@ -120,3 +120,27 @@ fn dropped_sequences_are_forgotten_and_others_go_on_without_a_gap() {
     }
     assert!(kept.session.manager.sequences().states_in_memory() <= 256);
 }
+
+#[test]
+fn concurrent_sessions_get_each_value_once_and_see_setval() {
+    let mut own = Sequences::new("");
+    let (sequence, counters) = (own.sequence(), own.session.catalog().counters());
+    let manager = own.session.manager.clone();
+    let (store, shared) = (&**manager.store(), manager.sequences());
+    let take = || {
+        let (mut session, mut values) = (SequenceSession::default(), Vec::new());
+        for _ in 0..50 {
+            values.extend((0..50).map(|_| shared.nextval(store, counters, &sequence, &mut session).unwrap()));
+            assert!(shared.position(store, counters, &sequence).unwrap().last_value >= *values.last().unwrap());
+        }
+        values
+    };
+    let mut all =
+        std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(take)).map(|thread| thread.join().unwrap())).concat();
+    all.sort_unstable();
+    assert!(all.into_iter().eq(1..=10_000_i64));
+    assert_eq!(own.next(), "10001");
+    let position = SequencePosition { last_value: 5, is_called: true };
+    shared.setval(store, counters, &sequence, position, &mut SequenceSession::default()).unwrap();
+    assert_eq!(own.next(), "6");
+}

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::pruning::Pruning;
 use alluvium_base::store::Store;
+use alluvium_base::tree_counters::TreeCounters;
 use alluvium_storage::TreeId;
-use hashbrown::HashMap;
-use parking_lot::RwLock;
 
 /// Bytes of a row id in a key.
 pub(crate) const ROW_ID_BYTES: usize = 8;
@@ -17,7 +16,7 @@ pub(crate) const ROW_ID_BYTES: usize = 8;
 /// id twice. Ids of transactions that roll back are not used again.
 #[derive(Default)]
 pub struct RowIds {
-    next: RwLock<HashMap<TreeId, Arc<AtomicU64>>>,
+    next: TreeCounters,
     pruning: Pruning,
 }
 
@@ -32,34 +31,26 @@ impl RowIds {
     /// committed row shows yet.
     pub fn raise(&self, store: &dyn Store, tree: TreeId, next: u64) {
         self.prune(store);
-        let mut counters = self.next.write();
-        counters.entry(tree).or_default().fetch_max(next, Ordering::Relaxed);
+        self.next.get_or_insert(tree, next).fetch_max(next, Ordering::Relaxed);
     }
 
     /// Forgets the counters of dropped trees, now and then.
     fn prune(&self, store: &dyn Store) {
-        if !self.pruning.is_due(self.next.read().len()) {
+        if !self.pruning.is_due(self.next.count()) {
             return;
         }
-        let mut freed: Vec<TreeId> = self.next.read().keys().copied().collect();
-        freed.retain(|tree| store.is_freed(*tree).unwrap_or(false));
-        let mut counters = self.next.write();
-        for tree in freed {
-            counters.remove(&tree);
+        for tree in self.next.trees().into_iter().filter(|tree| store.is_freed(*tree).unwrap_or(false)) {
+            self.next.remove(tree);
         }
-        self.pruning.done(counters.len());
+        self.pruning.done(self.next.count());
     }
 
     /// The counter of a tree: `fetch_add` allocates.
     pub(crate) fn counter(&self, store: &dyn Store, tree: TreeId) -> Result<Arc<AtomicU64>> {
-        if let Some(counter) = self.next.read().get(&tree) {
-            return Ok(Arc::clone(counter));
+        if let Some(counter) = self.next.with(tree, Arc::clone) {
+            return Ok(counter);
         }
         self.prune(store);
-        let mut counters = self.next.write();
-        if let Some(counter) = counters.get(&tree) {
-            return Ok(Arc::clone(counter));
-        }
         // All rows of a temporary tree get their ids from this counter.
         let last = if tree.is_temporary() { None } else { store.last_key(tree)? };
         let first = match last {
@@ -74,8 +65,7 @@ impl RowIds {
                 u64::from_be_bytes(bytes) + 1
             }
         };
-        let counter = Arc::new(AtomicU64::new(first));
-        counters.insert(tree, Arc::clone(&counter));
-        Ok(counter)
+        // Another session may have made the counter meanwhile.
+        Ok(self.next.get_or_insert(tree, first))
     }
 }

@@ -1,9 +1,12 @@
 //! Execution statistics by normalised statement: the source of `pg_stat_statements`.
+//!
+//! A session adds to the pending totals of its stripe. They are merged into the server's when they grow large, and before a read.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use alluvium_base::page_reads::PageReads;
+use alluvium_base::striped::Striped;
 use alluvium_types::functions::system::information::StatementTotals;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -12,6 +15,8 @@ use parking_lot::Mutex;
 const SHARDS: usize = 16;
 /// Statements in each. Beyond it, the half that has run least is forgotten.
 const MAX_STATEMENTS: usize = 320;
+/// The memory of the pending totals of a stripe, with their texts.
+const MAX_PENDING_BYTES: usize = 64 << 10;
 
 /// A statement's text with `$1` … in place of its literals, and a number for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,31 +40,32 @@ type Key = (u32, u32, i64);
 #[derive(Default)]
 pub(crate) struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
+    /// Locked before a shard.
+    pending: Striped<Pending>,
+}
+
+#[derive(Default)]
+struct Pending {
+    totals: HashMap<Key, StatementTotals>,
+    bytes: usize,
 }
 
 impl StatementStatistics {
-    /// Adds an execution that took so long and returned or changed so many rows.
-    pub(crate) fn add(&self, role: u32, database: u32, shaped: &Shaped, ms: f64, rows: u64, reads: PageReads) {
-        let mut shard = self.shards[shaped.id as usize % SHARDS].lock();
-        let key = (role, database, shaped.id);
-        if shard.len() >= MAX_STATEMENTS && !shard.contains_key(&key) {
-            let mut calls: Vec<i64> = shard.values().map(|totals| totals.calls).collect();
-            let (_, median, _) = calls.select_nth_unstable(MAX_STATEMENTS / 2);
-            let least = *median;
-            let mut room = MAX_STATEMENTS / 2;
-            shard.retain(|_, totals| {
-                let stays = totals.calls > least || room == 0;
-                room -= usize::from(!stays);
-                stays
-            });
-        }
-        let totals = shard.entry(key).or_insert_with(|| StatementTotals {
-            role,
-            database,
-            id: shaped.id,
-            text: shaped.text.clone(),
-            least_ms: f64::INFINITY,
-            ..StatementTotals::default()
+    /// Adds an execution by a process that took so long and returned or changed so many rows.
+    pub(crate) fn add(
+        &self,
+        process: u32,
+        (role, database): (u32, u32),
+        shaped: &Shaped,
+        ms: f64,
+        rows: u64,
+        reads: PageReads,
+    ) {
+        let pending = &mut *self.pending.lock(process);
+        let totals = pending.totals.entry((role, database, shaped.id)).or_insert_with(|| {
+            pending.bytes += size_of::<(Key, StatementTotals)>() + shaped.text.len();
+            let (id, text) = (shaped.id, shaped.text.clone());
+            StatementTotals { role, database, id, text, least_ms: f64::INFINITY, ..StatementTotals::default() }
         });
         // Welford's sums: the deviation does not drown in the total.
         let before = ms - totals.mean_ms;
@@ -71,15 +77,58 @@ impl StatementStatistics {
         totals.least_ms = totals.least_ms.min(ms);
         totals.most_ms = totals.most_ms.max(ms);
         totals.rows = totals.rows.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
+        if pending.bytes > MAX_PENDING_BYTES {
+            self.flush(pending);
+        }
+    }
+
+    fn flush(&self, pending: &mut Pending) {
+        pending.totals.drain().for_each(|(key, totals)| self.merge(key, totals));
+        pending.bytes = 0;
+    }
+
+    fn flush_all(&self) {
+        self.pending.lock_each().for_each(|mut pending| self.flush(&mut pending));
+    }
+
+    fn merge(&self, key: Key, more: StatementTotals) {
+        let mut shard = self.shards[more.id as usize % SHARDS].lock();
+        if shard.len() >= MAX_STATEMENTS && !shard.contains_key(&key) {
+            let mut calls: Vec<i64> = shard.values().map(|totals| totals.calls).collect();
+            let (_, median, _) = calls.select_nth_unstable(MAX_STATEMENTS / 2);
+            let least = *median;
+            let mut room = MAX_STATEMENTS / 2;
+            shard.retain(|_, totals| {
+                let stays = totals.calls > least || room == 0;
+                room -= usize::from(!stays);
+                stays
+            });
+        }
+        let Some(totals) = shard.get_mut(&key) else {
+            shard.insert(key, more);
+            return;
+        };
+        // Chan's formula for the union of two samples.
+        let (distance, share) = (more.mean_ms - totals.mean_ms, more.calls as f64 / (totals.calls + more.calls) as f64);
+        totals.squares += more.squares + distance * distance * totals.calls as f64 * share;
+        totals.mean_ms += distance * share;
+        totals.calls += more.calls;
+        totals.total_ms += more.total_ms;
+        totals.reads += more.reads;
+        totals.least_ms = totals.least_ms.min(more.least_ms);
+        totals.most_ms = totals.most_ms.max(more.most_ms);
+        totals.rows = totals.rows.saturating_add(more.rows);
     }
 
     pub(crate) fn all(&self) -> Vec<StatementTotals> {
+        self.flush_all();
         self.shards.iter().flat_map(|shard| shard.lock().values().cloned().collect::<Vec<_>>()).collect()
     }
 
     /// Forgets those of a role, of a database, and of one statement; 0 means all.
     pub(crate) fn reset(&self, [role, database, id]: [i64; 3]) {
         let is_meant = |wanted: i64, found: i64| wanted == 0 || wanted == found;
+        self.flush_all();
         for shard in &self.shards {
             shard.lock().retain(|key, _| {
                 !(is_meant(role, key.0.into()) && is_meant(database, key.1.into()) && is_meant(id, key.2))
@@ -96,7 +145,7 @@ mod tests {
     fn statements_of_one_shape_are_one() {
         let statistics = StatementStatistics::default();
         for (text, ms) in [("SELECT 1 FROM t WHERE a = 'x'", 1.0), ("SELECT 2 FROM t WHERE a = 'y'", 3.0)] {
-            statistics.add(10, 5, &Shaped::new(text), ms, 2, PageReads::default());
+            statistics.add(1, (10, 5), &Shaped::new(text), ms, 2, PageReads::default());
         }
         let all = statistics.all();
         let [one] = all.as_slice() else { panic!("{all:?}") };
@@ -110,13 +159,28 @@ mod tests {
     }
 
     #[test]
+    fn the_totals_of_sessions_are_merged() {
+        let (statistics, shaped) = (StatementStatistics::default(), Shaped::new("SELECT"));
+        for (process, ms) in [(1, 1.0), (1, 3.0), (2, 5.0), (2, 7.0)] {
+            statistics.add(process, (1, 1), &shaped, ms, 1, PageReads::default());
+        }
+        let one = statistics.all().remove(0);
+        assert_eq!((one.calls, one.rows, one.total_ms, one.least_ms, one.most_ms), (4, 4, 16.0, 1.0, 7.0));
+        assert_eq!((one.mean_ms, one.squares), (4.0, 20.0));
+        statistics.add(3, (1, 1), &shaped, 1.0, 1, PageReads::default());
+        statistics.reset([0; 3]);
+        assert!(statistics.all().is_empty());
+    }
+
+    #[test]
     fn those_that_run_most_stay() {
         let statistics = StatementStatistics::default();
         let often = Shaped::new("SELECT often");
-        (0..10).for_each(|_| statistics.add(1, 1, &often, 1.0, 1, PageReads::default()));
+        (0..10).for_each(|_| statistics.add(1, (1, 1), &often, 1.0, 1, PageReads::default()));
         for number in 0..2 * SHARDS * MAX_STATEMENTS {
-            statistics.add(1, 1, &Shaped::new(&format!("SELECT c{number}")), 1.0, 1, PageReads::default());
+            statistics.add(1, (1, 1), &Shaped::new(&format!("SELECT c{number}")), 1.0, 1, PageReads::default());
         }
+        assert!(statistics.pending.lock(1).bytes <= MAX_PENDING_BYTES);
         let all = statistics.all();
         assert!(all.len() <= SHARDS * MAX_STATEMENTS, "{}", all.len());
         assert!(all.iter().any(|totals| &*totals.text == "SELECT often"));

@@ -371,8 +371,8 @@ impl Session {
             if !prepared.unchecked {
                 let rows = counted.map_or(0, |(_, rows)| rows);
                 let (role, database) = (self.context.role(), self.context.activity.database_oid);
-                let statements = &self.context.server.statements;
-                statements.add(role, database, prepared.shaped(), spent_us as f64 / 1e3, rows, reads);
+                let (statements, process) = (&self.context.server.statements, self.context.activity.process);
+                statements.add(process, (role, database), prepared.shaped(), spent_us as f64 / 1e3, rows, reads);
             }
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
             if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {

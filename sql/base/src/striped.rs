@@ -1,0 +1,32 @@
+//! [`Striped`]: state that each session changes under a mutex that few others use. Rare readers visit all stripes.
+
+use parking_lot::{Mutex, MutexGuard};
+
+/// Sessions whose process numbers differ by a multiple of this share a stripe.
+const STRIPES: usize = 128;
+
+/// A value on cache lines of its own.
+#[repr(align(128))]
+struct Stripe<T>(Mutex<T>);
+
+/// See the module.
+pub struct Striped<T>(Box<[Stripe<T>]>);
+
+impl<T: Default> Default for Striped<T> {
+    fn default() -> Self {
+        Self((0..STRIPES).map(|_| Stripe(Mutex::default())).collect())
+    }
+}
+
+impl<T> Striped<T> {
+    /// Locks the stripe of a session, given its process number.
+    #[inline]
+    pub fn lock(&self, process: u32) -> MutexGuard<'_, T> {
+        self.0[process as usize % STRIPES].0.lock()
+    }
+
+    /// Locks one stripe after the other. The order is always the same, so the guards may be kept.
+    pub fn lock_each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
+        self.0.iter().map(|stripe| stripe.0.lock())
+    }
+}
