@@ -133,7 +133,7 @@ fn assemble_around(
         suspensions: Default::default(),
         commit_gate: Default::default(),
         backpressure: Backpressure::default(),
-        locks: LockTable::new(),
+        locks: LockTable::shared(),
         moved_rows: MovedRows::default(),
         write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),

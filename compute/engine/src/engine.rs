@@ -41,7 +41,7 @@ pub(crate) struct Engine {
     pub(crate) suspensions: Suspensions,
     pub(crate) commit_gate: CommitGate,
     pub(crate) backpressure: Backpressure,
-    pub(crate) locks: LockTable,
+    pub(crate) locks: Arc<LockTable>,
     pub(crate) moved_rows: MovedRows,
     pub(crate) write_counts: WriteCounts,
     pub(crate) spilling: Arc<Spilling>,

@@ -36,6 +36,15 @@ impl Hooks {
             .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
     }
 
+    /// Waits, without a thread, for the lock that has suspended a statement. Returns any other error as it is.
+    pub async fn await_lock(&self, error: SqlError) -> Result<()> {
+        if !error.is_suspended() {
+            return Err(error);
+        }
+        let _running = client_gone::running(self.watched.as_ref(), false);
+        self.interrupt.lock_granted().await
+    }
+
     /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
     /// done, interrupts end its waits, and the client is watched.
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {

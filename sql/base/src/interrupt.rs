@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
+use crate::suspension::Suspension;
 pub use crate::wait::Wait;
 
 /// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
@@ -51,6 +52,8 @@ pub struct Interrupt {
     /// The function that the next poll calls, if `is_overdue`.
     overdue_handler: OnceLock<fn()>,
     is_overdue: AtomicBool,
+    /// The state of lock waits that take no thread.
+    pub suspension: Suspension,
 }
 
 impl Default for Interrupt {
@@ -68,6 +71,7 @@ impl Default for Interrupt {
             wait_observer: OnceLock::new(),
             overdue_handler: OnceLock::new(),
             is_overdue: AtomicBool::new(false),
+            suspension: Suspension::default(),
         }
     }
 }

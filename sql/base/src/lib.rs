@@ -34,6 +34,7 @@ pub mod stack;
 pub mod store;
 pub mod striped;
 pub mod supervision;
+pub mod suspension;
 pub mod testing;
 pub mod tree_counters;
 mod wait;

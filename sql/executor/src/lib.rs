@@ -175,9 +175,9 @@ pub struct Execution {
     context: Box<Context>,
     root: Box<dyn Operator>,
     modifies: bool,
-    _prepared: Arc<Prepared>,
+    prepared: Arc<Prepared>,
     /// Ends after the operators and their scans are gone.
-    _statement: Option<OpenStatement>,
+    owned: Option<OpenStatement>,
 }
 
 impl Execution {
@@ -194,17 +194,22 @@ impl Execution {
         }
         let context = Box::new(Context::new(context, &prepared.shape, instrumented));
         let root = prepared.root.open(&context);
-        Ok(Self { context, root, modifies: prepared.modifies, _prepared: prepared, _statement: None })
+        Ok(Self { context, root, modifies: prepared.modifies, prepared, owned: None })
     }
 
-    /// Makes the execution the owner of its statement, a query, which then ends with it.
+    /// Makes the execution the owner of its statement, which then ends with it.
     pub fn owning(self, statement: OpenStatement) -> Self {
-        Self { _statement: Some(statement), ..self }
+        Self { owned: Some(statement), ..self }
     }
 
     /// The statement that it runs in.
     pub fn statement(&self) -> &Statement {
         self.context.statement()
+    }
+
+    /// The context in which it evaluates functions.
+    pub fn eval(&self) -> Arc<EvalContext> {
+        self.context.shared_eval()
     }
 
     /// Lets searches read so many rows from now on. One more is an error: see `SqlError::is_beyond_allowance`.
@@ -223,18 +228,33 @@ impl Execution {
         Ok(false)
     }
 
-    /// Runs to the end, finishes its statement and runs the referential actions. The rows are kept, so all work is done whatever
-    /// the client reads of them.
-    pub fn run_out(mut self, statement: OpenStatement) -> Result<Finished> {
+    /// Undoes the writes of an execution that owns its statement, and returns to before its first row. Snapshot and locks stay.
+    pub fn restart(&mut self) -> Result<()> {
+        let statement = self.owned.as_mut().expect("the execution owns its statement");
+        statement.restart()?;
+        let exec = ExecContext { statement: statement.handle(), ..self.context.exec().clone() };
+        let context = Box::new(Context::new(exec, &self.prepared.shape, false));
+        self.root = self.prepared.root.open(&context);
+        self.context = context;
+        Ok(())
+    }
+
+    /// Runs to the end; [`Execution::complete`] must follow. The rows are kept, so all work is done whatever the client reads of them.
+    pub fn run_out(&mut self) -> Result<Finished> {
         let exec = self.context.exec();
         let mut rows = RowBuffer::new(exec.work_mem_bytes, &exec.spill_space);
         let mut row = Row::new();
         while self.next(&mut row)? {
             rows.push(std::mem::take(&mut row))?;
         }
-        let rows_affected = self.rows_affected();
-        self.finish(statement)?;
-        Ok(Finished { rows, position: RowPosition::default(), rows_affected })
+        Ok(Finished { rows, position: RowPosition::default(), rows_affected: self.rows_affected() })
+    }
+
+    /// Keeps the writes of an execution that owns its statement and has run out, and runs the referential actions.
+    pub fn complete(mut self) -> Result<()> {
+        let statement = self.owned.take().expect("the execution owns its statement");
+        statement.interrupt().suspension.forbid();
+        self.finish(statement).map(drop)
     }
 
     /// Finishes the statement of an execution that has given its last row, and runs the referential actions.
@@ -328,7 +348,7 @@ pub(crate) fn compile_writer(
 }
 
 /// Runs a plan to its end with every operator's rows counted and time measured, for EXPLAIN ANALYZE.
-/// It then ends as with [`Execution::run_out`].
+/// It then ends as with [`Execution::complete`].
 pub fn run_instrumented(prepared: Arc<Prepared>, context: ExecContext, statement: OpenStatement) -> Result<Actuals> {
     let mut execution = Execution::open_with(prepared, context, true)?;
     execution.run()?;

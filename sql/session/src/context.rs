@@ -41,6 +41,7 @@ pub struct SessionContext {
     pub database: Oid,
     /// Values that this session took from sequences.
     pub sequences: Mutex<SequenceSession>,
+    pub(super) drawn: Mutex<super::statements::restart::DrawnValues>,
     /// Catalog changes of the current transaction, and the definitions of temporary objects.
     pub changes: Mutex<CatalogChanges>,
     /// The temporary schema and its ON COMMIT actions.
@@ -170,6 +171,7 @@ impl SessionContext {
             frames: Default::default(),
             database,
             sequences: Mutex::default(),
+            drawn: Mutex::default(),
             changes: Mutex::default(),
             state: Mutex::default(),
             notices: Mutex::default(),
@@ -480,6 +482,7 @@ impl SessionContext {
         if !self.is_sent(severity) {
             return;
         }
+        self.interrupt.suspension.forbid();
         let (notices, bytes) = &mut *self.notices.lock();
         if *bytes >= MAX_NOTICE_BYTES {
             return;

@@ -13,6 +13,7 @@
 //! Statements are planned and run by the runner (`runner`), which statements can call again.
 //!
 //! Calls block (locks, page misses, long statements): see [`Session::scheduling_class`].
+//! Most lock waits need not: see [`Session::suspend_lock_waits`].
 //!
 //! # Invariants
 //!
@@ -237,6 +238,7 @@ pub struct Session {
     deferrable: Option<bool>,
     /// Rows that searches of the statement that begins now may read.
     allowance: u32,
+    restart: statements::restart::Restart,
     /// The running request, if its end may have to be logged.
     logged: Option<monitoring::statement_log::LoggedRequest>,
 }
@@ -263,6 +265,7 @@ impl Session {
 
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
+        self.end_attempts();
         self.portals.clear();
         self.context.cursors.retain(|_| false);
         self.copy_in = None;

@@ -18,6 +18,7 @@ use alluvium_types::functions::system::information::{
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
+use super::statements::restart::is_repeatable;
 use super::transactions::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext};
 
@@ -51,12 +52,15 @@ impl SessionFunctions for SessionContext {
     }
 
     fn call(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        if !is_repeatable(function) {
+            self.interrupt.suspension.forbid();
+        }
         match (function, args) {
             (F::Nextval, [Datum::Oid(oid)]) => {
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Update])?;
-                self.nextval(*oid).map(Datum::Int8)
+                self.draw(*oid, || self.nextval(*oid)).map(Datum::Int8)
             }
-            (F::IdentityNextval, [Datum::Oid(oid)]) => self.nextval(*oid).map(Datum::Int8),
+            (F::IdentityNextval, [Datum::Oid(oid)]) => self.draw(*oid, || self.nextval(*oid)).map(Datum::Int8),
             (F::Currval, [Datum::Oid(oid)]) => {
                 let sequence = self.sequence(*oid)?;
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Select])?;
@@ -207,6 +211,7 @@ impl SessionFunctions for SessionContext {
     }
 
     fn generator(&self) -> Option<&alluvium_types::functions::Generator> {
+        self.interrupt.suspension.forbid();
         Some(&self.generator)
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -12,6 +12,7 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
@@ -45,6 +46,8 @@ pub(super) enum Search {
 
 /// All locks of one compute.
 pub(crate) struct LockTable {
+    /// For suspended requests, which outlive their call. Set by [`LockTable::shared`].
+    pub(super) own: Weak<LockTable>,
     pub(super) shards: Box<[Mutex<Shard>]>,
     hasher: foldhash::fast::FixedState,
     /// Which session waits for which lock. Locked after a shard, never before one.
@@ -78,8 +81,34 @@ pub(super) struct Waiter {
     pub(super) owner: OwnerId,
     pub(super) modes: LockModes,
     pub(super) kind: WaitKind,
-    granted: Mutex<bool>,
+    pub(super) granted: Mutex<bool>,
     wake: Condvar,
+    pub(super) wake_task: Notify,
+}
+
+/// The times at which a waiter has something to do.
+pub(super) struct Deadlines {
+    gives_up: Option<Instant>,
+    next_check: Option<Instant>,
+}
+
+impl Deadlines {
+    /// For a wait that begins now.
+    pub(super) fn new(waiter: &Waiter, interrupt: &Interrupt) -> Self {
+        let began = Instant::now();
+        let gives_up = match (&waiter.kind, interrupt.lock_timeout_ms()) {
+            (WaitKind::Bounded(patience), _) => Some(began + *patience),
+            (_, 0) => None,
+            (_, timeout_ms) => Some(began + Duration::from_millis(timeout_ms)),
+        };
+        Self { gives_up, next_check: Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms())) }
+    }
+
+    /// The time until the earliest.
+    pub(super) fn time_left(&self) -> Duration {
+        let until = self.gives_up.into_iter().chain(self.next_check).min();
+        until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()))
+    }
 }
 
 /// The ways to wait for a lock.
@@ -94,7 +123,14 @@ pub(super) enum WaitKind {
 
 impl Waiter {
     fn new(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Arc<Self> {
-        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new() })
+        Arc::new(Self {
+            owner,
+            modes,
+            kind,
+            granted: Mutex::new(false),
+            wake: Condvar::new(),
+            wake_task: Notify::new(),
+        })
     }
 
     /// Whether a later request must wait behind it.
@@ -105,6 +141,7 @@ impl Waiter {
     fn grant(&self) {
         *self.granted.lock() = true;
         self.wake.notify_one();
+        self.wake_task.notify_one();
     }
 }
 
@@ -248,6 +285,7 @@ pub(crate) enum Acquired {
 impl LockTable {
     pub(crate) fn new() -> Self {
         Self {
+            own: Weak::new(),
             shards: (0..SHARDS).map(|_| Mutex::new(Shard::default())).collect(),
             hasher: foldhash::fast::FixedState::default(),
             waits: Mutex::new(HashMap::new()),
@@ -257,6 +295,11 @@ impl LockTable {
             deadlocks: AtomicU64::new(0),
             commit_lsns: CommitLsns::new(),
         }
+    }
+
+    /// A table whose requests can be suspended.
+    pub(crate) fn shared() -> Arc<Self> {
+        Arc::new_cyclic(|own| Self { own: own.clone(), ..Self::new() })
     }
 
     /// Requests that had to wait, since the start.
@@ -276,6 +319,7 @@ impl LockTable {
     /// Takes a lock for `owner`, waiting as the policy and the interrupt's lock_timeout allow.
     ///
     /// Errors: 55P03 (NOWAIT, lock_timeout), 57014 (cancel, statement_timeout), 40P01 (deadlock).
+    /// [`SqlError::suspended`] in place of a wait, if the session allows it.
     pub(crate) fn acquire(
         &self,
         owner: OwnerId,
@@ -284,6 +328,13 @@ impl LockTable {
         policy: WaitPolicy,
         interrupt: &Interrupt,
     ) -> Result<Acquired> {
+        let suspension = &interrupt.suspension;
+        let may_suspend = suspension.spend();
+        if suspension.has_request()
+            && let Some(acquired) = self.claim(owner, name, modes, suspension)?
+        {
+            return Ok(acquired);
+        }
         let waiter = {
             let mut shard = self.shard(name).lock();
             let spilled = self.spilled.blockers(owner, name, modes)?;
@@ -297,6 +348,8 @@ impl LockTable {
                 return Ok(if lock.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) });
             }
             if policy != WaitPolicy::Block {
+                // A second run might get this lock, and leave later ones unused.
+                suspension.forbid();
                 self.change(&mut shard, name, |_| ());
                 return if policy == WaitPolicy::Skip { Ok(Acquired::Skipped) } else { Err(not_available(name)) };
             }
@@ -315,6 +368,11 @@ impl LockTable {
         };
         let (waiter, held_before) = waiter;
         self.waited.fetch_add(1, Ordering::Relaxed);
+        // An unclaimed lock must not become part of a deadlock.
+        drop(suspension.take());
+        if may_suspend {
+            return Err(self.suspend(name, waiter, suspension));
+        }
         blocking(|| self.wait(name, &waiter, interrupt))?;
         Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
     }
@@ -436,53 +494,55 @@ impl LockTable {
     }
 
     fn wait_with_waker(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
-        let began = Instant::now();
-        let gives_up = match (&waiter.kind, interrupt.lock_timeout_ms()) {
-            (WaitKind::Bounded(patience), _) => Some(began + *patience),
-            (_, 0) => None,
-            (_, timeout_ms) => Some(began + Duration::from_millis(timeout_ms)),
-        };
-        let mut next_check = Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms()));
-        loop {
-            {
-                let mut granted = waiter.granted.lock();
-                if !*granted && interrupt.check().is_ok() {
-                    let until = gives_up.into_iter().chain(next_check).min();
-                    let longest = until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()));
-                    threads::wait_for(&waiter.wake, &mut granted, longest);
-                }
-                if *granted {
-                    return Ok(());
-                }
-            }
-            if let Err(interrupted) = interrupt.check() {
-                return self.give_up(name, waiter, interrupted);
-            }
-            let now = Instant::now();
-            if gives_up.is_some_and(|at| now >= at) {
-                let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
-                return self.give_up(name, waiter, error);
-            }
-            if next_check.is_some_and(|at| now >= at) {
-                next_check = match self.find_deadlock(name, waiter) {
-                    Search::NoCycle => None,
-                    Search::Again => Some(now + NEXT_DEADLOCK_CHECK),
-                    Search::Deadlock(deadlock) => return self.give_up(name, waiter, deadlock),
-                };
+        let mut deadlines = Deadlines::new(waiter, interrupt);
+        while !self.poll(name, waiter, interrupt, &mut deadlines)? {
+            let mut granted = waiter.granted.lock();
+            if !*granted && interrupt.check().is_ok() {
+                threads::wait_for(&waiter.wake, &mut granted, deadlines.time_left());
             }
         }
+        Ok(())
     }
 
-    /// Leaves the queue with an error, unless the lock was granted in the meantime: then that counts.
-    fn give_up(&self, name: LockName, waiter: &Arc<Waiter>, error: SqlError) -> Result<()> {
+    /// Whether a waiter has been granted its lock. After an error it has left the queue.
+    pub(super) fn poll(
+        &self,
+        name: LockName,
+        waiter: &Arc<Waiter>,
+        interrupt: &Interrupt,
+        deadlines: &mut Deadlines,
+    ) -> Result<bool> {
+        if *waiter.granted.lock() {
+            return Ok(true);
+        }
+        let give_up = |error: SqlError| if self.leave_queue(name, waiter) { Err(error) } else { Ok(true) };
+        if let Err(interrupted) = interrupt.check() {
+            return give_up(interrupted);
+        }
+        let now = Instant::now();
+        if deadlines.gives_up.is_some_and(|at| now >= at) {
+            return give_up(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"));
+        }
+        if deadlines.next_check.is_some_and(|at| now >= at) {
+            deadlines.next_check = match self.find_deadlock(name, waiter) {
+                Search::NoCycle => None,
+                Search::Again => Some(now + NEXT_DEADLOCK_CHECK),
+                Search::Deadlock(deadlock) => return give_up(deadlock),
+            };
+        }
+        Ok(false)
+    }
+
+    /// Ends a wait. False: the lock was granted in the meantime.
+    pub(super) fn leave_queue(&self, name: LockName, waiter: &Arc<Waiter>) -> bool {
         let mut shard = self.shard(name).lock();
         if *waiter.granted.lock() {
-            return Ok(());
+            return false;
         }
         self.waits.lock().remove(&waiter.owner.session());
         // Those behind may have waited for this one only.
         self.change(&mut shard, name, |lock| lock.remove_waiter(waiter));
-        Err(error)
+        true
     }
 
     /// Releases locks of `owner` and wakes the waiters that can now be granted theirs.

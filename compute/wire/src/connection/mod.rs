@@ -7,9 +7,11 @@
 //! Statements run on the connection's task. Whatever may take more than a millisecond enters a blocking section, so that
 //! other connections go on: reading large values, parsing and planning (a short statement may fold long constants), and
 //! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
+//! A lock wait suspends the task, if the statement can be run again ([`Session::suspend_lock_waits`]).
 
 mod copy;
 mod flush;
+mod restart;
 #[cfg(test)]
 mod tests;
 
@@ -86,7 +88,14 @@ pub struct Connection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// A connection whose start-up is over; `output` holds what has not been written of it.
-    pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
+    pub fn new(
+        stream: S,
+        input: BytesMut,
+        output: Vec<u8>,
+        mut session: Session,
+        watched: Option<Arc<Watched>>,
+    ) -> Self {
+        session.suspend_lock_waits();
         let interrupted = Arc::new(Notify::new());
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
@@ -395,9 +404,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                         _ => session
                             .fetch(portal, &mut limit, &mut Rows::with_notices(output, stream, encoding))
                             .map(Some),
-                    })?;
-                    let Some(fetched) = fetched else {
-                        self.output.truncate(before);
+                    });
+                    let Ok(Some(fetched)) = fetched else {
+                        self.prepare_restart(fetched.err(), before).await?;
                         continue;
                     };
                     match fetched {
@@ -440,8 +449,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.session.begin_request(Request::Query(text));
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
-        let session = &mut self.session;
-        match self.hooks.run(SchedulingClass::Point, || session.run_repeated(text)) {
+        match self.run_repeated(text).await {
             Ok(Some(columns)) => {
                 if let Some(columns) = columns {
                     backend::row_description(&mut self.output, &columns, self.session.simple_formats(), self.encoding);
@@ -503,25 +511,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Runs a statement of a script, or the one that has been started. False: it takes COPY data now.
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
         let timer = self.statement_timer();
+        let mut is_started = statement.is_none();
         loop {
-            let class =
-                if statement.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
-            let before = self.output.len();
+            let class = if is_started { self.session.simple_scheduling_class() } else { SchedulingClass::Normal };
+            let mut before = self.output.len();
             let (session, output, encoding) = (&mut self.session, &mut self.output, self.encoding);
             let (statement, stream) = (statement.take(), &mut self.stream);
             let fetched = self.hooks.run(class, || {
-                if let Some(statement) = statement
-                    && let Some(columns) = session.run_statement(statement)?
-                {
-                    backend::row_description(output, &columns, session.simple_formats(), encoding);
+                if !is_started {
+                    let columns = match statement {
+                        Some(statement) => session.run_statement(statement)?,
+                        None => session.resume_statement()?,
+                    };
+                    if let Some(columns) = columns {
+                        backend::row_description(output, &columns, session.simple_formats(), encoding);
+                    }
+                    (is_started, before) = (true, output.len());
                 }
                 match class {
                     SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
                     _ => session.fetch_simple(&mut Rows::with_notices(output, stream, encoding)).map(Some),
                 }
-            })?;
-            let Some(fetched) = fetched else {
-                self.output.truncate(before);
+            });
+            let Ok(Some(fetched)) = fetched else {
+                self.prepare_restart(fetched.err(), before).await?;
                 continue;
             };
             match fetched {

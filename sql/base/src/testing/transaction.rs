@@ -183,6 +183,17 @@ impl Statements for MemoryTransaction {
         }
     }
 
+    fn restart_statement(&self, id: StatementId) -> Result<StatementId> {
+        let mut state = self.state.lock();
+        let (snapshot, writes) =
+            (state.snapshot(id)?, state.statements.iter().any(|open| open.id == id && open.writes));
+        state.undo(id.0);
+        state.sequence += 1;
+        let id = StatementId(state.sequence);
+        state.statements.push(Open { id, snapshot, writes, users: 1 });
+        Ok(id)
+    }
+
     fn hold_statement(&self, id: StatementId) -> Result<()> {
         let mut state = self.state.lock();
         let open = state.statements.iter_mut().find(|open| open.id == id);

@@ -123,6 +123,8 @@ impl TransactionNumbers {
     /// Reserves the next block, unless there is one. The lock of the counter's key admits one transaction at a time.
     #[cold]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
+        // A second run of the statement would not come here again.
+        transaction.interrupt().suspension.forbid();
         let counters = counters()?;
         let mut reserve = || -> Result<bool> {
             transaction.lock_key(counters, KEY)?;

@@ -139,8 +139,7 @@ impl Sequences {
                 first
             }
         };
-        session.current.insert(sequence.oid, value);
-        session.last = Some(sequence.oid);
+        session.note_value(sequence.oid, value);
         Ok(value)
     }
 
@@ -371,6 +370,12 @@ fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
 }
 
 impl SequenceSession {
+    /// Records a result of `nextval`.
+    pub fn note_value(&mut self, sequence: Oid, value: i64) {
+        self.current.insert(sequence, value);
+        self.last = Some(sequence);
+    }
+
     /// `currval`.
     pub fn currval(&self, sequence: &Sequence) -> Result<i64> {
         self.current.get(&sequence.oid).copied().ok_or_else(|| {

@@ -98,6 +98,7 @@ impl SessionContext {
         if self.is_quick.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(SqlError::beyond_allowance());
         }
+        self.interrupt.suspension.forbid();
         let outside = || SqlError::unsupported("calling a function outside of a transaction");
         Ok(Runner { transaction: self.transaction().ok_or_else(outside)?, context: self })
     }

@@ -57,6 +57,7 @@ impl Runner {
     /// The same with the temporary objects as they are.
     #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
     pub fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+        self.context.interrupt.suspension.forbid();
         self.context.note_work(true, true);
         let runner: Arc<dyn StatementRunner> = self.context.clone();
         let eval = self.context.eval_context();

@@ -114,8 +114,9 @@ impl StatementRunner for SessionContext {
 }
 
 impl Runner {
-    /// The runner of a session's transaction.
+    /// The runner of a session's transaction, for work that an execution asks for. Such work cannot be repeated.
     fn of(context: Arc<SessionContext>) -> Result<Self> {
+        context.interrupt.suspension.forbid();
         let transaction =
             context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
         Ok(Self { context, transaction })
@@ -130,21 +131,44 @@ impl Runner {
         eval: Arc<EvalContext>,
         allowance: u32,
     ) -> Result<Source> {
+        self.run_opened(plan, self.open_plan(plan, parameters, eval)?, allowance, |_| ())
+    }
+
+    /// Begins the statement of a plan whose tables are locked. Nothing is read yet.
+    #[inline]
+    pub fn open_plan(&self, plan: &CachedPlan, parameters: Arc<[Datum]>, eval: Arc<EvalContext>) -> Result<Execution> {
+        let mode = if plan.compiled.writes_rows() { StatementMode::Write } else { StatementMode::Query };
+        let statement = self.transaction.begin(mode)?;
+        let context = self.exec_context(statement.handle(), parameters, eval)?;
+        Ok(Execution::open(plan.compiled.clone(), context)?.owning(statement))
+    }
+
+    /// The rest of [`Runner::start`]. `keep` gets the execution if a lock wait suspends it.
+    #[inline]
+    pub fn run_opened(
+        &self,
+        plan: &CachedPlan,
+        mut execution: Execution,
+        allowance: u32,
+        keep: impl FnOnce(Execution),
+    ) -> Result<Source> {
         self.context.note_work(!plan.small && allowance == u32::MAX, plan.locks_rows);
-        let writes = plan.compiled.writes_rows();
-        let statement = self.transaction.begin(if writes { StatementMode::Write } else { StatementMode::Query })?;
-        let execution =
-            Execution::open(plan.compiled.clone(), self.exec_context(statement.handle(), parameters, eval)?)?;
         execution.allow(allowance);
-        Ok(if writes {
-            // Triggers and functions that it calls must not change the definitions of its tables.
-            let _tables = (!plan.point).then(|| self.use_tables_of(plan));
-            let finished = execution.run_out(statement)?;
-            self.context.count_written(plan.planned.kind, finished.rows_affected().unwrap_or(0));
-            Source::Finished(finished)
-        } else {
-            Source::Execution(execution.owning(statement))
-        })
+        if !plan.compiled.writes_rows() {
+            return Ok(Source::Execution(execution));
+        }
+        // Triggers and functions that it calls must not change the definitions of its tables.
+        let _tables = (!plan.point).then(|| self.use_tables_of(plan));
+        let finished = match execution.run_out() {
+            Err(error) if error.is_suspended() => {
+                keep(execution);
+                return Err(error);
+            }
+            other => other?,
+        };
+        execution.complete()?;
+        self.context.count_written(plan.planned.kind, finished.rows_affected().unwrap_or(0));
+        Ok(Source::Finished(finished))
     }
 
     /// [`SessionContext::use_tables`] for the tables of a plan.

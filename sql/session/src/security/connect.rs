@@ -171,6 +171,7 @@ impl Server {
             seen_lsn: None,
             deferrable: None,
             allowance: u32::MAX,
+            restart: Default::default(),
             logged: None,
         })
     }

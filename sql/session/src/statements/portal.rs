@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store;
 use alluvium_catalog::Oid;
-use alluvium_executor::Keep;
+use alluvium_executor::{Execution, Keep};
 use alluvium_planner::PlannedStatement;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
@@ -290,6 +290,9 @@ impl Session {
 
     fn is_quick(&self, portal: &Portal) -> bool {
         let Some(parsed) = &portal.prepared.parsed else { return true };
+        if let Some((_, was_quick)) = &self.restart.execution {
+            return *was_quick;
+        }
         if portal.is_long {
             return false;
         }
@@ -358,8 +361,11 @@ impl Session {
             .get_mut(name)
             .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take(), portal.suspended_rows));
         let reads_before = self.context.server.store.page_reads();
-        let begun_us = (self.context.server.clock)();
-        let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
+        let begun_us = self.restart.begun_us.unwrap_or_else(|| (self.context.server.clock)());
+        let fetched = self.advance(name, limit, sink).map_err(|error| {
+            self.restart.begun_us = error.is_suspended().then_some(begun_us);
+            self.with_schema_name(error)
+        })?;
         let Some((prepared, before_us, earlier_reads, suspended_rows)) = prepared else { return Ok(fetched) };
         let mut reads = self.context.server.store.page_reads() - reads_before;
         if let Some(earlier) = earlier_reads {
@@ -416,27 +422,7 @@ impl Session {
         if matches!(portal.state, State::New) {
             let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
             if is_plannable(&parsed_statement(&prepared).ast) {
-                let portal = self.portals.get_mut(name).expect("still there");
-                let (plan, runs) = (portal.plan.take(), portal.runs.clone());
-                let plan = match plan {
-                    Some(plan) => plan,
-                    None => self.runner()?.locked_plan(&prepared, &parameters)?,
-                };
-                // The plan for an older snapshot may lack the index that makes the cached one quick.
-                if !plan.point && !plan.reads_ranges && self.allowance != u32::MAX {
-                    return Err(SqlError::beyond_allowance());
-                }
-                if plan.reads_ranges {
-                    prepared.note_range_read();
-                }
-                if let Some(runs) = runs {
-                    runs.note(&plan);
-                }
-                let state = self.start_locked_plan(&plan, parameters)?;
-                self.set_started(name, state).is_bulk = plan.bulk;
-                if plan.bulk && sink.pauses_before_bulk() {
-                    return Ok(Fetched::Paused);
-                }
+                return self.attempt(|session| session.first_fetch(name, &prepared, parameters, limit, sink));
             } else {
                 let parsed = parsed_statement(&prepared);
                 let ran = match &parsed.ast {
@@ -480,6 +466,63 @@ impl Session {
         })
     }
 
+    /// One attempt to start a portal's plan and to give its first rows. A suspension leaves the portal new.
+    fn first_fetch(
+        &mut self,
+        name: &str,
+        prepared: &Prepared,
+        parameters: Arc<[Datum]>,
+        limit: &mut u64,
+        sink: &mut dyn RowSink,
+    ) -> Result<Fetched> {
+        let plan = match self.portals.get_mut(name).expect("still there").plan.take() {
+            Some(plan) => plan,
+            None => self.runner()?.locked_plan(prepared, &parameters)?,
+        };
+        let execution = match self.restart.execution.take() {
+            Some((execution, _)) => execution,
+            None => self.open_portal(name, &plan, parameters)?,
+        };
+        if !plan.small && plan.cost() > super::restart::MAX_COST {
+            self.context.interrupt.suspension.forbid();
+        }
+        let (mut suspended, whole_limit) = (None, *limit);
+        let started = self.run_opened(&plan, execution, |execution| suspended = Some(execution));
+        let fetched = started.and_then(|state| {
+            self.set_started(name, state).is_bulk = plan.bulk;
+            if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
+        });
+        let (Err(error), Some(portal)) = (&fetched, self.portals.get_mut(name)) else { return fetched };
+        if error.is_suspended() {
+            if let State::Running(running) = std::mem::replace(&mut portal.state, State::New)
+                && let (Source::Execution(execution), _) = running.into_parts()
+            {
+                suspended = Some(execution);
+            }
+            (portal.plan, portal.rows, *limit) = (Some(plan), 0, whole_limit);
+            self.restart.execution = suspended.map(|execution| (execution, self.allowance != u32::MAX));
+        } else if matches!(portal.state, State::Running(_)) {
+            portal.state = State::Failed;
+        }
+        fetched
+    }
+
+    /// Counts the execution of a portal's plan, whose tables are locked, and begins its statement.
+    fn open_portal(&mut self, name: &str, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
+        // The plan for an older snapshot may lack the index that makes the cached one quick.
+        if !plan.point && !plan.reads_ranges && self.allowance != u32::MAX {
+            return Err(SqlError::beyond_allowance());
+        }
+        let portal = self.portals.get_mut(name).expect("still there");
+        if plan.reads_ranges {
+            portal.prepared.note_range_read();
+        }
+        if let Some(runs) = &portal.runs {
+            runs.note(plan);
+        }
+        self.open_plan(plan, parameters)
+    }
+
     /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
     pub(crate) fn set_started(&mut self, name: &str, state: State) -> &mut Portal {
         let portal = self.portals.get_mut(name).expect("still there");
@@ -502,13 +545,22 @@ impl Session {
     }
 
     pub(crate) fn start_locked_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<State> {
+        let execution = self.open_plan(plan, parameters)?;
+        self.run_opened(plan, execution, |_| ())
+    }
+
+    fn open_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
         if plan.lists_session {
             self.list_for_views();
         }
-        let allowance = self.allowance;
         let runner = self.runner()?;
-        let eval = runner.context.eval_context();
-        let source = runner.start(plan, parameters, eval.clone(), allowance)?;
+        runner.open_plan(plan, parameters, runner.context.eval_context())
+    }
+
+    /// `keep` gets the execution if a lock wait suspends it.
+    fn run_opened(&self, plan: &CachedPlan, execution: Execution, keep: impl FnOnce(Execution)) -> Result<State> {
+        let (runner, eval) = (self.block.runner().expect("an execution has a transaction"), execution.eval());
+        let source = runner.run_opened(plan, execution, self.allowance, keep)?;
         let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
         Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
     }

@@ -20,29 +20,58 @@ const SIMPLE: &str = "";
 /// Result columns of a statement that has been started; none for one without rows.
 pub type Columns = Option<Arc<[OutputColumn]>>;
 
+/// A statement that was suspended while it locked its tables.
+pub(super) enum Unstarted {
+    /// The plan cache has its shape.
+    Parsed(Box<ParsedStatement>),
+    Planned(Arc<Prepared>),
+}
+
 impl Session {
     /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
-    pub fn run_statement(&mut self, mut parsed: ParsedStatement) -> Result<Columns> {
+    pub fn run_statement(&mut self, parsed: ParsedStatement) -> Result<Columns> {
         self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
+        self.start_parsed(parsed)
+    }
+
+    /// Continues a [`Session::run_statement`] that a lock wait has suspended.
+    pub fn resume_statement(&mut self) -> Result<Columns> {
+        match self.restart.unstarted.take().ok_or_else(|| SqlError::internal("no statement is suspended"))? {
+            Unstarted::Parsed(parsed) => self.start_parsed(*parsed),
+            Unstarted::Planned(prepared) => self.start_planned(prepared),
+        }
+    }
+
+    /// Passes on an error. If it is a suspension, keeps the statement for [`Session::resume_statement`].
+    fn keep_unstarted(&mut self, statement: Unstarted, error: SqlError) -> SqlError {
+        self.restart.unstarted = error.is_suspended().then_some(statement);
+        error
+    }
+
+    fn start_parsed(&mut self, parsed: ParsedStatement) -> Result<Columns> {
         // Part of a message, in a dump for example; a whole message has been looked up already.
         if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
             && parsed.text.len() <= MAX_TEXT_BYTES
             && let Some((prepared, values)) = self.known_shape(&parsed.text)?
-            && let Some(columns) = self.start_simple(&prepared, values)?
+            && let Some(started) = self.start_simple(&prepared, values).transpose()
         {
-            return Ok(columns);
+            return started.map_err(|error| self.keep_unstarted(Unstarted::Parsed(Box::new(parsed)), error));
         }
+        let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
+        self.start_planned(prepared)
+    }
+
+    fn start_planned(&mut self, mut prepared: Arc<Prepared>) -> Result<Columns> {
         loop {
-            let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
             if !prepared.parameters.is_empty() {
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
             }
-            if let Some(columns) = self.start_simple(&prepared, Arc::from([]))? {
-                self.keep_simple(&prepared)?;
-                return Ok(columns);
+            match self.start_simple(&prepared, Arc::from([])) {
+                Ok(Some(columns)) => return self.keep_simple(&prepared).map(|()| columns),
+                Ok(None) => prepared = Arc::new(self.prepare_parsed(prepared.parsed.clone(), &[])?),
+                Err(error) => return Err(self.keep_unstarted(Unstarted::Planned(prepared), error)),
             }
-            parsed = prepared.parsed.clone().expect("it was parsed");
         }
     }
 
@@ -62,7 +91,7 @@ impl Session {
             },
         };
         let started = self.start_simple(&prepared, values);
-        if !matches!(started, Ok(None))
+        if started.as_ref().map_or_else(|error| !error.is_suspended(), Option::is_some)
             && let Some(parsed) = &prepared.parsed
         {
             self.log_statement(&parsed.ast, text);
@@ -106,8 +135,13 @@ impl Session {
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
         let mut portal = Portal::new(prepared.clone(), values, formats);
         if prepared.has_plan() {
-            let Some(plan) = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
-            if !prepared.still_means(&self.context.environment(), &self.context.catalog()?) {
+            // The statement is prepared anew, and keeps a lock that it has waited for.
+            if self.context.interrupt.suspension.has_request() && !self.still_means(prepared)? {
+                return Ok(None);
+            }
+            let locked = self.attempt(|session| session.runner()?.locked_plan_if_same(prepared, &portal.parameters))?;
+            let Some(plan) = locked else { return Ok(None) };
+            if !self.still_means(prepared)? {
                 return Ok(None);
             }
             portal.plan = Some(plan);
@@ -115,6 +149,11 @@ impl Session {
         let columns = portal.columns.clone();
         self.portals.insert(SIMPLE.to_owned(), portal);
         Ok(Some(columns))
+    }
+
+    fn still_means(&self, prepared: &Prepared) -> Result<bool> {
+        let catalog = self.context.catalog()?;
+        Ok(prepared.still_means(&self.context.environment_in(&catalog), &catalog))
     }
 
     /// Result formats of the simple query's running statement. Empty for text.

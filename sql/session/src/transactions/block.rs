@@ -430,6 +430,7 @@ impl Session {
 
     /// A statement failed: its writes go; an implicit transaction is rolled back, a block is failed.
     pub fn statement_failed(&mut self) {
+        self.end_attempts();
         self.copy_in = None;
         self.context.interrupt.clear();
         match std::mem::take(&mut self.block) {

@@ -119,7 +119,8 @@ impl Session {
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "LOCK TABLE can only be used in transaction blocks",
             )),
-            Statement::Lock(_) | Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
+            Statement::Lock(_) => done(&self.attempt(|session| session.runner()?.run_command(parsed))?),
+            Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
                 done(&self.runner()?.run_command(parsed)?)
             }
             Statement::Explain(explain) => {

@@ -496,7 +496,10 @@ impl Transaction for EngineTransaction {
             if state.locks.has_table(table, modes) {
                 return Ok(true);
             }
-            if self.engine.locks.acquire_weak(self.owner, table, modes) {
+            // A lock that was granted during a suspension is claimed in the lock table.
+            if !self.shared.interrupt.suspension.has_request()
+                && self.engine.locks.acquire_weak(self.owner, table, modes)
+            {
                 self.build_on(LockName::table(table), modes);
                 state.locks.add_table(table, modes);
                 return Ok(true);

@@ -144,7 +144,7 @@ impl CachedPlan {
         tag_of(self.planned.kind)
     }
 
-    fn cost(&self) -> f64 {
+    pub(super) fn cost(&self) -> f64 {
         self.planned.plan.total_cost
     }
 }

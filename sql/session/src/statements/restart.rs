@@ -1,0 +1,133 @@
+//! Statements that give up their thread to wait for a lock, and then run again: see [`alluvium_base::suspension`].
+//!
+//! An *attempt* that is suspended keeps its locks, its plan, its snapshot and its timestamps, and loses its writes and its rows.
+//! So the next attempt comes to the same request, and from there on it is a statement that has waited in place.
+//!
+//! No side effect is repeated. `nextval` gives the values of the earlier attempts again. Anything else that has one, or might
+//! have one, first calls `Suspension::forbid`: routines, triggers, notices, `random`, and most functions of the session. Later waits
+//! then take a thread. The clock and new UUIDs are read anew, which no client can tell from a slower first attempt.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Oid;
+use alluvium_executor::Execution;
+use alluvium_types::functions::SessionFunction as F;
+
+use super::simple::Unstarted;
+use crate::{Session, SessionContext};
+
+/// Suspensions of one statement. This and the next two bound the work that is repeated.
+const MAX_SUSPENSIONS: u32 = 8;
+/// Lock requests and values of sequences after which an attempt waits in place.
+const MAX_REQUESTS: u32 = 1024;
+/// The estimated cost of a plan that is run again: some tens of thousands of rows.
+pub(super) const MAX_COST: f64 = 500.0;
+
+/// The state of a session's statement between its attempts.
+#[derive(Default)]
+pub(crate) struct Restart {
+    is_enabled: bool,
+    suspensions: u32,
+    /// The execution, if the statement had its table locks, and whether it ran as point work. Its plan is in its portal.
+    pub(super) execution: Option<(Execution, bool)>,
+    pub(super) unstarted: Option<Unstarted>,
+    /// The beginning of the first fetch, so that the statistics count the waits.
+    pub(super) begun_us: Option<i64>,
+}
+
+/// The values that the attempts of a statement have taken from sequences, in order.
+#[derive(Default)]
+pub(crate) struct DrawnValues {
+    values: Vec<(Oid, i64)>,
+    /// The number of those that the running attempt has had.
+    used: usize,
+}
+
+impl Session {
+    /// Lets [`Session::run_repeated`], [`Session::run_statement`] and the fetches fail with [`SqlError::suspended`]. The caller
+    /// then forgets the rows of that call, awaits `Interrupt::lock_granted`, and repeats the call. [`Session::resume_statement`] repeats
+    /// `run_statement`.
+    pub fn suspend_lock_waits(&mut self) {
+        self.restart.is_enabled = true;
+    }
+
+    /// Runs work that is repeated if a lock wait suspends it.
+    #[inline]
+    pub(crate) fn attempt<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if self.restart.is_enabled && self.restart.suspensions < MAX_SUSPENSIONS {
+            self.context.interrupt.suspension.allow(MAX_REQUESTS);
+        }
+        let outcome = work(self);
+        if outcome.as_ref().is_err_and(SqlError::is_suspended) {
+            self.prepare_next_attempt()?;
+        } else {
+            self.end_attempts();
+        }
+        outcome
+    }
+
+    #[cold]
+    fn prepare_next_attempt(&mut self) -> Result<()> {
+        self.context.interrupt.suspension.forbid();
+        self.context.drawn.lock().used = 0;
+        self.restart.suspensions += 1;
+        self.restart.execution.as_mut().map_or(Ok(()), |(execution, _)| execution.restart())
+    }
+
+    /// Forgets the attempts of a statement, and releases a lock that the last one has not claimed.
+    pub(crate) fn end_attempts(&mut self) {
+        let suspension = &self.context.interrupt.suspension;
+        suspension.forbid();
+        drop(suspension.take());
+        if self.restart.suspensions > 0 {
+            self.restart = Restart { is_enabled: true, ..Restart::default() };
+        }
+        let mut drawn = self.context.drawn.lock();
+        drawn.values.clear();
+        drawn.used = 0;
+    }
+}
+
+impl SessionContext {
+    /// The value of a sequence that an earlier attempt got at this point, or else a new one.
+    pub(crate) fn draw(&self, sequence: Oid, nextval: impl FnOnce() -> Result<i64>) -> Result<i64> {
+        let may_suspend = self.interrupt.suspension.spend();
+        let DrawnValues { values, used } = &mut *self.drawn.lock();
+        if let Some(&(_, value)) = values.get(*used).filter(|(oid, _)| *oid == sequence) {
+            *used += 1;
+            self.sequences.lock().note_value(sequence, value);
+            return Ok(value);
+        }
+        // An attempt that has taken another course must not get lower values later.
+        values.truncate(*used);
+        let value = nextval()?;
+        if may_suspend {
+            values.push((sequence, value));
+            *used += 1;
+        }
+        Ok(value)
+    }
+}
+
+/// Whether a second attempt may call a function again. Advisory locks of the session forbid it once they are counted.
+pub(crate) fn is_repeatable(function: F) -> bool {
+    matches!(
+        function,
+        F::Nextval
+            | F::IdentityNextval
+            | F::CurrentUser
+            | F::User
+            | F::CurrentRole
+            | F::SessionUser
+            | F::CurrentDatabase
+            | F::CurrentCatalog
+            | F::CurrentSchema
+            | F::CurrentSetting
+            | F::PgBackendPid
+            | F::TxidCurrent
+            | F::PgCurrentXactId
+            | F::PgAdvisoryLock
+            | F::PgAdvisoryLockShared
+            | F::PgAdvisoryXactLock
+            | F::PgAdvisoryXactLockShared
+    )
+}
