@@ -105,7 +105,7 @@ impl Context {
             Arc::make_mut(&mut exec.eval).statement = Some(exec.statement.clone());
         }
         Self {
-            charged: RefCell::new(Some(Reservation::for_hash_table(&exec.operator_memory, exec.work_mem_bytes))),
+            charged: RefCell::default(),
             eval: Arc::clone(&exec.eval),
             exec: Some(exec),
             operands: RefCell::default(),
@@ -316,16 +316,22 @@ impl Context {
         Reservation::new(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }
 
+    /// Made at its first use, which most executions do not have. `None` for expressions over a row alone.
+    fn charged(&self) -> Option<RefMut<'_, Reservation>> {
+        self.exec.as_ref()?;
+        Some(RefMut::map(self.charged.borrow_mut(), |charged| charged.get_or_insert_with(|| self.hash_table_memory())))
+    }
+
     /// Counts memory that is held until the execution ends and cannot be spilled.
     pub(crate) fn charge(&self, bytes: usize) {
-        if let Some(charged) = self.charged.borrow_mut().as_mut() {
+        if let Some(mut charged) = self.charged() {
             charged.grow(bytes);
         }
     }
 
     /// Counts the memory of a cache that is held until the execution ends; false: there is no room for it.
     pub(crate) fn try_charge(&self, bytes: usize) -> bool {
-        self.charged.borrow_mut().as_mut().is_none_or(|charged| charged.try_grow(bytes))
+        self.charged().is_none_or(|mut charged| charged.try_grow(bytes))
     }
 
     pub(super) fn is_measured(&self) -> bool {

@@ -96,6 +96,13 @@ pub struct SessionContext {
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
 }
 
+/// The evaluation context in which Bind has read the parameters.
+pub(super) struct EarlierEval {
+    pub eval: Arc<EvalContext>,
+    /// Changes to the settings by then.
+    pub settings_changes: u64,
+}
+
 /// A plan environment, and the inputs that it was computed from.
 struct KnownEnvironment {
     /// Changes to the settings by then.
@@ -427,15 +434,29 @@ impl SessionContext {
         result
     }
 
+    /// The timestamps of the transaction and of a statement that starts now.
+    fn timestamps_us(&self) -> (i64, i64) {
+        let (started, is_first_message) = {
+            let state = self.state.lock();
+            (state.transaction.is_some().then_some(state.transaction_started_us), state.is_first_message)
+        };
+        let now = started.filter(|_| is_first_message).unwrap_or_else(|| (self.server.clock)());
+        (started.unwrap_or(now), now)
+    }
+
+    /// [`SessionContext::eval_context`], made of an earlier one if that is unused and the settings are the same.
+    pub(super) fn renew_eval_context(self: &Arc<Self>, earlier: Option<EarlierEval>) -> Arc<EvalContext> {
+        let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
+        let has_same_settings = self.settings.lock().changes() == settings_changes;
+        let Some(unused) = Arc::get_mut(&mut eval).filter(|_| has_same_settings) else { return self.eval_context() };
+        (unused.transaction_timestamp_us, unused.statement_timestamp_us) = self.timestamps_us();
+        unused.known_catalog.take();
+        eval
+    }
+
     /// The evaluation context for a statement that starts now.
     pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
-        let now = (self.server.clock)();
-        let (started, now) = match *self.state.lock() {
-            State { transaction: Some(_), transaction_started_us: started, is_first_message, .. } => {
-                (started, if is_first_message { started } else { now })
-            }
-            _ => (now, now),
-        };
+        let (started, now) = self.timestamps_us();
         let settings = self.settings.lock();
         let typed = settings.typed();
         Arc::new(EvalContext {

@@ -574,9 +574,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Commits an implicit transaction and awaits it.
     async fn end_group(&mut self) -> Result<()> {
-        let class = SchedulingClass::of(self.session.commit_is_quick());
         let session = &mut self.session;
-        self.hooks.run(class, || session.end_statement_group())?;
+        if session.has_implicit_transaction() {
+            self.hooks.run(SchedulingClass::of(session.commit_is_quick()), || session.end_statement_group())?;
+        } else {
+            session.end_statement_group()?;
+        }
         self.await_commit().await
     }
 

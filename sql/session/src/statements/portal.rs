@@ -17,6 +17,7 @@ use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
 
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
+use crate::context::EarlierEval;
 use crate::cursors::cursor::Fetching;
 use crate::cursors::rows::{CursorRows, Walk, Walked};
 use crate::nested::Nested;
@@ -46,6 +47,7 @@ pub struct Portal {
     pub(crate) plan: Option<Arc<CachedPlan>>,
     /// Where the named statement that it was bound from counts its plans.
     pub(crate) runs: Option<Arc<PlanRuns>>,
+    earlier_eval: Option<EarlierEval>,
     /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
     pub(crate) savepoints: usize,
     /// It stands for a cursor of SQL while an Execute message reads that.
@@ -215,9 +217,10 @@ impl Session {
                 format!("bind message has {} result formats but query has {columns} columns", result_formats.len()),
             ));
         }
-        let values = if parameters.is_empty() {
-            Arc::from([])
+        let (values, earlier_eval): (Arc<[Datum]>, _) = if parameters.is_empty() {
+            (Arc::from([]), None)
         } else {
+            let settings_changes = self.context.settings.lock().changes();
             let eval = self.context.eval_context();
             let decode = |(position, value): (usize, &Option<&[u8]>)| {
                 let Some(bytes) = value else { return Ok(Datum::Null) };
@@ -233,15 +236,18 @@ impl Session {
                 }
                 .map_err(|error| with_parameter_context(error, position))
             };
-            let mut values = Vec::with_capacity(given);
-            for parameter in parameters.iter().enumerate() {
-                values.push(decode(parameter)?);
+            let mut values: Arc<[Datum]> = (0..given).map(|_| Datum::Null).collect();
+            let places = Arc::get_mut(&mut values).expect("it is new");
+            for (place, parameter) in places.iter_mut().zip(parameters.iter().enumerate()) {
+                *place = decode(parameter)?;
             }
             prepared.check_domains(&values, &eval)?;
-            Arc::from(values)
+            (values, Some(EarlierEval { eval, settings_changes }))
         };
-        let mut bound = self.new_portal(prepared, values, result_formats.to_vec());
-        bound.runs = Some(runs);
+        // An empty list means text, and needs no allocation here or in Describe.
+        let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
+        let mut bound = self.new_portal(prepared, values, formats);
+        (bound.runs, bound.earlier_eval) = (Some(runs), earlier_eval);
         self.portals.insert(portal.to_owned(), bound);
         Ok(())
     }
@@ -520,7 +526,8 @@ impl Session {
         if let Some(runs) = &portal.runs {
             runs.note(plan);
         }
-        self.open_plan(plan, parameters)
+        let earlier = portal.earlier_eval.take();
+        self.open_plan(plan, parameters, earlier)
     }
 
     /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
@@ -545,16 +552,21 @@ impl Session {
     }
 
     pub(crate) fn start_locked_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<State> {
-        let execution = self.open_plan(plan, parameters)?;
+        let execution = self.open_plan(plan, parameters, None)?;
         self.run_opened(plan, execution, |_| ())
     }
 
-    fn open_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
+    fn open_plan(
+        &mut self,
+        plan: &CachedPlan,
+        parameters: Arc<[Datum]>,
+        earlier: Option<EarlierEval>,
+    ) -> Result<Execution> {
         if plan.lists_session {
             self.list_for_views();
         }
         let runner = self.runner()?;
-        runner.open_plan(plan, parameters, runner.context.eval_context())
+        runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))
     }
 
     /// `keep` gets the execution if a lock wait suspends it.
@@ -709,6 +721,7 @@ impl Portal {
             is_bulk: false,
             plan: None,
             runs: None,
+            earlier_eval: None,
             savepoints: 0,
             of_cursor: false,
             made_us: None,

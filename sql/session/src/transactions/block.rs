@@ -414,9 +414,14 @@ impl Session {
         }
     }
 
+    /// Whether [`Session::end_statement_group`] has a transaction to commit. Otherwise it neither waits nor runs a statement.
+    pub fn has_implicit_transaction(&self) -> bool {
+        matches!(self.block, Block::Implicit(_))
+    }
+
     /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
     pub fn end_statement_group(&mut self) -> Result<()> {
-        if matches!(self.block, Block::Implicit(_)) {
+        if self.has_implicit_transaction() {
             self.before_commit()?;
         }
         match std::mem::take(&mut self.block) {

@@ -206,6 +206,7 @@ impl Runner {
         self.context.pin_catalog(transaction)?;
         let read_only = transaction.options().read_only;
         loop {
+            let version = self.context.server.store.catalog_version();
             let catalog = self.repaired_catalog()?;
             let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
             if read_only
@@ -236,7 +237,8 @@ impl Runner {
                         .map(drop)
                 })?;
             }
-            if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
+            if self.context.server.store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog)
+            {
                 return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
             }
         }
