@@ -207,9 +207,13 @@ impl Execution {
         self.context.statement()
     }
 
-    /// The context in which it evaluates functions.
+    /// The context for formatting its rows. It does not refer to the transaction, which a held cursor outlives.
     pub fn eval(&self) -> Arc<EvalContext> {
-        self.context.shared_eval()
+        let mut eval = self.context.shared_eval();
+        if eval.statement.is_some() {
+            Arc::make_mut(&mut eval).statement = None;
+        }
+        eval
     }
 
     /// Lets searches read so many rows from now on. One more is an error: see `SqlError::is_beyond_allowance`.
