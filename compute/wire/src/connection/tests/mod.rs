@@ -1,5 +1,10 @@
 //! Connections over a pipe, with a session of the in-memory store whose clock stands still, and can panic.
 
+mod client;
+mod lock_waits;
+#[cfg(target_arch = "x86_64")]
+mod shared_mutexes;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;

@@ -1,0 +1,121 @@
+//! Connections to a real compute, which run only while a test polls them. One that blocks its thread therefore stops all.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use alluvium_base::interrupt::{Interrupt, Wait};
+use alluvium_compute::testing::{MemoryLog, ReplayPages};
+use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
+use alluvium_session::{ConnectionRequest, Server};
+use alluvium_storage::BranchId;
+use bytes::BytesMut;
+use tokio::io::{AsyncWriteExt, DuplexStream};
+
+use super::{next_message, query};
+use crate::connection::{Connection, End};
+
+/// The outcome of a statement whose task is suspended in a lock wait.
+pub const WAITING: &str = "waiting";
+
+/// A server with a table `t (id, n)` of the rows (1, 0) and (2, 0), and a client of it.
+pub async fn start() -> (Arc<Server>, Client, tempfile::TempDir) {
+    let (log, temporary) = (Arc::new(MemoryLog::default()), tempfile::tempdir().expect("a temporary directory"));
+    let pages = Arc::new(ReplayPages::new(log.clone()));
+    let config = ComputeConfig { backpressure: BackpressureConfig::OFF, ..ComputeConfig::new(BranchId(1), 32 << 20) };
+    let compute = Compute::start(config, log, pages).await.expect("it starts");
+    let server = Arc::new(Server::open(compute, temporary.path().to_owned(), Arc::new(|| 0)).expect("it opens"));
+    let mut client = Client::connect(&server).await;
+    client.check("CREATE TABLE t (id int PRIMARY KEY, n bigint)", "CREATE TABLE").await;
+    client.check("INSERT INTO t VALUES (1, 0), (2, 0)", "INSERT 0 2").await;
+    (server, client, temporary)
+}
+
+pub struct Client {
+    connection: Pin<Box<dyn Future<Output = End> + Send>>,
+    pipe: DuplexStream,
+    pub interrupt: Arc<Interrupt>,
+}
+
+impl Client {
+    pub async fn connect(server: &Arc<Server>) -> Self {
+        let request =
+            ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
+        let session = server.connect(request).expect("postgres may connect");
+        let interrupt = session.context().interrupt.clone();
+        let (pipe, served) = tokio::io::duplex(1 << 16);
+        let connection = Box::pin(Connection::new(served, BytesMut::new(), Vec::new(), session, None).run());
+        let mut client = Self { connection, pipe, interrupt };
+        client.answer().await;
+        // A wait that takes the thread then fails its test instead of hanging it.
+        client.check("SET lock_timeout = '60s'", "SET").await;
+        client
+    }
+
+    /// Sends a Query message, and returns the [`Client::outcome`].
+    pub async fn run(&mut self, text: &str) -> String {
+        self.send(&query(text)).await
+    }
+
+    pub async fn check(&mut self, text: &str, expected: &str) {
+        assert_eq!(self.run(text).await, expected, "{text}");
+    }
+
+    /// Prepares the statement that [`Client::execute`] runs.
+    pub async fn prepare(&mut self, text: &str) {
+        let parse = message(b'P', &[b"s\0", text.as_bytes(), b"\0\0\0"]);
+        assert_eq!(self.send(&[parse, message(b'S', &[])].concat()).await, "", "{text}");
+    }
+
+    /// Sends Bind with one parameter, Describe, Execute and Sync, and returns the [`Client::outcome`].
+    pub async fn execute(&mut self, value: &str) -> String {
+        let bind = message(b'B', &[b"\0s\0\0\0\0\x01", &(value.len() as u32).to_be_bytes(), value.as_bytes(), b"\0\0"]);
+        let messages = [bind, message(b'D', &[b"P\0"]), message(b'E', &[&[0; 5]]), message(b'S', &[])];
+        self.send(&messages.concat()).await
+    }
+
+    async fn send(&mut self, bytes: &[u8]) -> String {
+        self.pipe.write_all(bytes).await.expect("it is sent");
+        self.outcome().await
+    }
+
+    /// The [`Client::answer`], or [`WAITING`].
+    pub async fn outcome(&mut self) -> String {
+        let interrupt = self.interrupt.clone();
+        let waits = std::future::poll_fn(|_| {
+            if matches!(interrupt.wait(), Some(Wait::Lock)) { Poll::Ready(()) } else { Poll::Pending }
+        });
+        tokio::select! {
+            biased;
+            answer = self.answer() => answer,
+            () = waits => WAITING.to_owned(),
+        }
+    }
+
+    /// The rows up to ReadyForQuery, which have one column, and then the last command tag or the SQLSTATE.
+    pub async fn answer(&mut self) -> String {
+        tokio::select! {
+            biased;
+            end = &mut self.connection => panic!("the connection has ended: {end:?}"),
+            answer = read_answer(&mut self.pipe) => answer,
+        }
+    }
+}
+
+fn message(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    [&[kind][..], &(body.len() as u32 + 4).to_be_bytes()[..], &body[..]].concat()
+}
+
+async fn read_answer(pipe: &mut DuplexStream) -> String {
+    let (mut rows, mut end) = (String::new(), String::new());
+    loop {
+        match next_message(pipe).await.expect("a message") {
+            ('D', body) => rows.extend([&body[6..], " "]),
+            ('C', body) => end = body.replace('\0', ""),
+            ('E', body) => end = body.split('\0').filter_map(|field| field.strip_prefix('C')).collect(),
+            ('Z', _) => return format!("{rows}{end}").trim_start().to_owned(),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Lock waits that take no thread. All connections of a test share one.
+
+use alluvium_base::store::InterruptReason;
+
+use super::client::{Client, WAITING, start};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiters_for_a_row_are_served_in_order() {
+    let (server, mut holder, _temporary) = start().await;
+    holder.check("BEGIN; UPDATE t SET n = 0 WHERE id = 1", "UPDATE 1").await;
+    let mut waiters = Vec::new();
+    for _ in 0..50 {
+        let (mut simple, mut extended) = (Client::connect(&server).await, Client::connect(&server).await);
+        simple.check("UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n", WAITING).await;
+        extended.prepare("UPDATE t SET n = n + 1 WHERE id = $1 RETURNING n").await;
+        assert_eq!(extended.execute("1").await, WAITING);
+        waiters.extend([simple, extended]);
+    }
+    holder.check("COMMIT", "COMMIT").await;
+    for (waiter, place) in waiters.iter_mut().zip(1..) {
+        assert_eq!(waiter.answer().await, format!("{place} UPDATE 1"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_attempt_has_the_same_snapshot_and_repeats_nothing() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    holder.check("CREATE SEQUENCE s", "CREATE SEQUENCE").await;
+    let change = "UPDATE t SET n = 10 WHERE id = 2; INSERT INTO t VALUES (3, 0)";
+    let upsert = "INSERT INTO t VALUES (4, nextval('s')), (2, nextval('s')) ON CONFLICT (id) DO UPDATE SET n = t.n + excluded.n RETURNING n";
+    for (held, statement, expected) in [
+        (change, "UPDATE t SET n = n + 1 RETURNING n", "1 11 UPDATE 2"),
+        (change, "SELECT n FROM t ORDER BY id FOR UPDATE", "0 10 SELECT 2"),
+        (change, upsert, "1 12 INSERT 0 2"),
+        (change, "INSERT INTO t VALUES (3, 1)", "23505"),
+        (change, "INSERT INTO t VALUES (3, 1) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+        (change, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; DELETE FROM t", "40001"),
+        (change, "LOCK t", "LOCK TABLE"),
+        ("UPDATE t SET id = 5 WHERE id = 2", "DELETE FROM t RETURNING id", "1 5 DELETE 2"),
+        ("LOCK t; DELETE FROM t WHERE id = 1", "SELECT id FROM t", "2 SELECT 1"),
+        ("SELECT pg_advisory_xact_lock(1)", "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock(1)", "t SELECT 1"),
+        ("DROP TABLE t", "SELECT id FROM t", "42P01"),
+    ] {
+        holder.check("DELETE FROM t; INSERT INTO t VALUES (1, 0), (2, 0)", "INSERT 0 2").await;
+        holder.run(&format!("BEGIN; {held}")).await;
+        waiter.check("BEGIN", "BEGIN").await;
+        waiter.check(statement, WAITING).await;
+        holder.check("COMMIT", "COMMIT").await;
+        assert_eq!(waiter.answer().await, expected, "{statement}");
+        waiter.check("ROLLBACK", "ROLLBACK").await;
+        assert!(server.store.locks().is_empty(), "{statement}");
+    }
+    waiter.check("SELECT nextval('s')", "3 SELECT 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancels_timeouts_disconnects_and_deadlocks_end_a_wait() {
+    let (server, mut holder, _temporary) = start().await;
+    let (first, second) = ("UPDATE t SET n = 1 WHERE id = 1", "UPDATE t SET n = 1 WHERE id = 2");
+    holder.check(&format!("BEGIN; {first}"), "UPDATE 1").await;
+    for (timeout, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+        let mut waiter = Client::connect(&server).await;
+        waiter.check(&format!("SET {timeout} = '1s'"), "SET").await;
+        waiter.check(first, WAITING).await;
+        assert_eq!(waiter.answer().await, expected);
+    }
+    Client::connect(&server).await.check(first, WAITING).await;
+    let mut waiter = Client::connect(&server).await;
+    waiter.check(first, WAITING).await;
+    waiter.interrupt.raise(InterruptReason::UserCancel);
+    assert_eq!(waiter.answer().await, "57014");
+    assert!(server.store.locks().iter().all(|lock| lock.granted));
+
+    waiter.check(&format!("BEGIN; SET deadlock_timeout = '500ms'; {second}"), "UPDATE 1").await;
+    holder.check(second, WAITING).await;
+    waiter.check(first, WAITING).await;
+    assert_eq!(waiter.answer().await, "40P01");
+    assert_eq!(holder.answer().await, "UPDATE 1");
+}
+
+/// A wait in place shows as a lock timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_waits_in_place_after_a_side_effect_or_much_work() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    holder.check("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 9; END'", "CREATE FUNCTION").await;
+    holder.check("SELECT pg_advisory_lock(n) FROM generate_series(1, 9) n", "SELECT 9").await;
+    waiter.check("SET lock_timeout = '200ms'", "SET").await;
+    for statement in [
+        "SELECT pg_advisory_xact_lock(f())",
+        "SELECT pg_advisory_xact_lock(9 + floor(random())::int)",
+        "SELECT pg_advisory_xact_lock(set_config('app.key', '9', true)::int)",
+        "SELECT pg_advisory_lock(n) FROM generate_series(10, 9, -1) n",
+        "SELECT pg_advisory_xact_lock(n) FROM generate_series(1100, 9, -1) n",
+        "SELECT pg_advisory_xact_lock(n) FROM generate_series(9, 1008) n, generate_series(1, 1000) m",
+    ] {
+        waiter.check(statement, "55P03").await;
+    }
+    waiter.check("SELECT pg_advisory_xact_lock(n) FROM generate_series(1, 9) n", WAITING).await;
+    for key in 1..=8 {
+        holder.check(&format!("SELECT pg_advisory_unlock({key})"), "t SELECT 1").await;
+        assert_eq!(waiter.outcome().await, if key < 8 { WAITING } else { "55P03" });
+    }
+}

@@ -1,0 +1,131 @@
+//! A count of the mutexes that all connections lock for a point select, from its first message to ReadyForQuery.
+//!
+//! The processor's trap flag stops the thread before each instruction. A mutex is locked by `lock cmpxchg` on one byte
+//! (`parking_lot`) or on four (`std`, glibc), so the addresses of those instructions' operands include all mutexes of all crates.
+
+use std::arch::asm;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures::FutureExt;
+use libc::{REG_R8, REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
+use tokio::runtime::Handle;
+
+use super::client::{Client, start};
+
+/// The operands that the traced thread has locked, and their number. The signal handler must not allocate.
+static LOCKED: [AtomicUsize; 4096] = [const { AtomicUsize::new(0) }; 4096];
+static LOCKS: AtomicUsize = AtomicUsize::new(0);
+
+/// The address that an instruction locks, if it is such a `lock cmpxchg`. `code` reads the instruction's bytes.
+fn locked_address(code: impl Fn(usize) -> u8, registers: &[i64]) -> Option<i64> {
+    if code(0) != 0xF0 {
+        return None;
+    }
+    let (rex, at) = if code(1) >> 4 == 4 { (code(1), 2) } else { (0, 1) };
+    if code(at) != 0x0F || code(at + 1) & 0xFE != 0xB0 || rex & 8 != 0 {
+        return None;
+    }
+    let register = |bits: u8, extension: u8| {
+        let low = [REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI];
+        let number = if rex & extension == 0 { low[usize::from(bits)] } else { REG_R8 + i32::from(bits) };
+        registers[number as usize]
+    };
+    let long = |at: usize| i64::from(i32::from_le_bytes(std::array::from_fn(|byte| code(at + byte))));
+    let (mode, operand, at) = (code(at + 2) >> 6, code(at + 2) & 7, at + 3);
+    let (base, scaled, at) = match operand {
+        5 if mode == 0 => return Some(registers[REG_RIP as usize] + at as i64 + 4 + long(at)),
+        4 => {
+            let index = (code(at) >> 3) & 7;
+            let scaled = if index == 4 && rex & 2 == 0 { 0 } else { register(index, 2) << (code(at) >> 6) };
+            (code(at) & 7, scaled, at + 1)
+        }
+        _ => (operand, 0, at),
+    };
+    Some(scaled.wrapping_add(match mode {
+        0 if base == 5 => long(at),
+        0 => register(base, 1),
+        1 => register(base, 1) + i64::from(code(at).cast_signed()),
+        _ => register(base, 1) + long(at),
+    }))
+}
+
+extern "C" fn on_step(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
+    // SAFETY: the kernel passes the context of the interrupted thread.
+    let registers = unsafe { (*context).uc_mcontext.gregs };
+    let code = |at: usize| {
+        // SAFETY: only bytes of the next instruction are read.
+        unsafe { *(registers[REG_RIP as usize] as *const u8).add(at) }
+    };
+    if let Some(address) = locked_address(code, &registers)
+        && let Some(place) = LOCKED.get(LOCKS.fetch_add(1, Ordering::Relaxed))
+    {
+        place.store(address as usize, Ordering::Relaxed);
+    }
+}
+
+/// The addresses that this thread locks during some work.
+fn locked_by(work: impl FnOnce()) -> BTreeSet<usize> {
+    // SAFETY: the handler only reads memory and writes atomics. The trap flag does nothing but call it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        (action.sa_sigaction, action.sa_flags) = (on_step as *const () as usize, libc::SA_SIGINFO);
+        assert_eq!(libc::sigaction(libc::SIGTRAP, &action, std::ptr::null_mut()), 0);
+        asm!("pushfq", "bts qword ptr [rsp], 8", "popfq");
+    }
+    work();
+    // SAFETY: clears the flag again.
+    unsafe { asm!("pushfq", "btr qword ptr [rsp], 8", "popfq") };
+    LOCKED[..LOCKS.swap(0, Ordering::Relaxed)].iter().map(|address| address.load(Ordering::Relaxed)).collect()
+}
+
+/// The addresses that all clients lock. Each has a thread that outlives the later ones, so that they do not reuse its memory.
+fn locked_by_all(clients: &mut [Client], runtime: &Handle, work: fn(&mut Client) -> String) -> BTreeSet<usize> {
+    let (client, others) = clients.split_first_mut().expect("there is a client");
+    let trace = || {
+        let _runtime = runtime.enter();
+        // The first executions fill caches, and register the thread.
+        (0..4).for_each(|_| drop(work(client)));
+        let mut answer = String::new();
+        let locked = locked_by(|| answer = work(client));
+        assert_eq!(answer, "0 SELECT 1");
+        if others.is_empty() { locked } else { &locked & &locked_by_all(others, runtime, work) }
+    };
+    std::thread::scope(|scope| scope.spawn(trace).join().expect("no panic"))
+}
+
+/// Polls without the runtime's scheduler, whose mutexes are not the statement's.
+fn finish(answer: impl Future<Output = String>) -> String {
+    let mut answer = Box::pin(answer);
+    loop {
+        if let Some(answer) = answer.as_mut().now_or_never() {
+            return answer;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_point_select_locks_no_mutex_that_all_connections_share() {
+    let (server, mut owner, _temporary) = start().await;
+    let select = "SELECT n FROM t WHERE id = $1";
+    owner.check("CREATE ROLE reader; GRANT SELECT ON t TO reader", "GRANT").await;
+    let mut clients = Vec::new();
+    for _ in 0..4 {
+        let mut client = Client::connect(&server).await;
+        client.check("SET ROLE reader", "SET").await;
+        client.prepare(select).await;
+        clients.push(client);
+    }
+    // The plan cache shares a statement from its second use on.
+    let mut shared = |work: fn(&mut Client) -> String| locked_by_all(&mut clients[1..], &Handle::current(), work).len();
+    assert_eq!(shared(|client| finish(client.execute("1"))), 0, "prepared");
+    assert_eq!(shared(|client| finish(client.run("SELECT n FROM t WHERE id = 1"))), 0, "simple");
+
+    static CONTROLS: (parking_lot::Mutex<()>, std::sync::Mutex<()>) =
+        (parking_lot::Mutex::new(()), std::sync::Mutex::new(()));
+    let with_controls = shared(|client| {
+        let _held = (CONTROLS.0.lock(), CONTROLS.1.lock());
+        finish(client.execute("1"))
+    });
+    assert_eq!(with_controls, 2, "the trace finds both kinds of mutex");
+}
