@@ -28,14 +28,12 @@ use crate::{AfterTriggers, Context, ExecContext};
 
 /// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
 const MAX_REMEMBERED: usize = 10_000;
-/// Key locks that one statement takes for one constraint. Beyond, it locks the referenced table against writers instead:
-/// locks live in memory.
-const MAX_KEY_LOCKS: usize = 100_000;
 
 /// The state of an execution.
 #[derive(Default)]
 pub(crate) struct References {
-    found: RefCell<HashMap<Oid, Found>>,
+    /// The keys of each constraint that are known to exist.
+    found: RefCell<HashMap<Oid, HashSet<Vec<u8>>>>,
     open: RefCell<Option<Kept>>,
     gathered: RefCell<Option<Box<Gathered>>>,
     taken: RefCell<Option<Kept>>,
@@ -57,14 +55,6 @@ struct Gathered {
     /// The size of the batch being gathered.
     wanted: usize,
     references: Vec<(Arc<ForeignKeyAccess>, Wanted, Row)>,
-}
-
-/// Lookup results for the keys of one constraint.
-#[derive(Default)]
-struct Found {
-    keys: HashSet<Vec<u8>>,
-    locks: usize,
-    table_locked: bool,
 }
 
 /// Rows set aside, each with its constraint.
@@ -338,7 +328,7 @@ impl Context {
         keys: &mut KeyBatch,
     ) -> Result<()> {
         if let Wanted::Key(key) = wanted {
-            self.place(reference, key, row, TableLockMode::RowShare)?.add_to(keys);
+            self.place(reference, key, row)?.add_to(keys);
         }
         Ok(())
     }
@@ -354,7 +344,7 @@ impl Context {
 
     /// Forgets which referenced keys exist: a nested statement may have deleted some.
     pub(crate) fn forget_found_keys(&self) {
-        self.references.found.borrow_mut().values_mut().for_each(|found| found.keys.clear());
+        self.references.found.borrow_mut().values_mut().for_each(HashSet::clear);
     }
 
     /// The queue of AFTER triggers.
@@ -368,39 +358,25 @@ impl Context {
         let Wanted::Key(key) = wanted else { return Ok(*wanted == Wanted::Nothing) };
         let mut found = self.references.found.borrow_mut();
         let found = found.entry(reference.constraint().oid).or_default();
-        if found.keys.contains(key) {
+        if found.contains(key) {
             return Ok(true);
         }
-        if found.locks < MAX_KEY_LOCKS {
-            reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
-            found.locks += 1;
-        } else if !found.table_locked {
-            let table = self.exec().catalog.lock_key(reference.parent().oid);
-            self.statement().lock_table(table, TableLockMode::Share, WaitPolicy::Block)?;
-            found.table_locked = true;
-        }
-        let mode = if found.table_locked { TableLockMode::Share } else { TableLockMode::RowShare };
-        let exists = self.place(reference, key, row, mode)?.is_visible(&**self.statement())?;
+        reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
+        let exists = self.place(reference, key, row)?.is_visible(&**self.statement())?;
         // A volatile function may delete the key before the next row refers to it.
-        if exists && !self.calls_volatile_routine && found.keys.len() < MAX_REMEMBERED {
-            found.keys.insert(key.clone());
+        if exists && !self.calls_volatile_routine && found.len() < MAX_REMEMBERED {
+            found.insert(key.clone());
         }
         Ok(exists)
     }
 
-    /// The place of the key that a row refers to. Partitions on the way to it are locked in `mode`.
+    /// The place of the key that a row refers to. Partitions on the way to it are locked.
     #[inline]
-    fn place<'a>(
-        &self,
-        reference: &ForeignKeyAccess,
-        key: &'a [u8],
-        row: &[Datum],
-        mode: TableLockMode,
-    ) -> Result<KeyPlace<'a>> {
+    fn place<'a>(&self, reference: &ForeignKeyAccess, key: &'a [u8], row: &[Datum]) -> Result<KeyPlace<'a>> {
         reference.place(
             key,
             || reference.referenced_values(row, self.eval()),
-            |table| self.lock_and_read_catalog(table, mode),
+            |table| self.lock_and_read_catalog(table, TableLockMode::RowShare),
             self.eval(),
         )
     }
@@ -422,8 +398,7 @@ impl Context {
                 Some(values) => self.keep_key(&reference, true, values.into_iter())?,
                 None => {
                     if let Wanted::Key(key) = &wanted {
-                        self.place(&reference, key, &row, TableLockMode::RowShare)?
-                            .check_concurrent_removal(&**self.statement())?;
+                        self.place(&reference, key, &row)?.check_concurrent_removal(&**self.statement())?;
                     }
                     return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
                 }
