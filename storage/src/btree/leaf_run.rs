@@ -44,7 +44,7 @@ pub fn put_within_leaf<'w>(leaf: &Page, key: &'w [u8], value: &'w [u8]) -> Optio
         }
         Err(slot) if matches!(leaf.fit(key, value.len()), Fit::Yes) => {
             let entry = entry_for(leaf.prefix().len(), key, value, false).ok()?;
-            Some(RedoOp::Insert { slot: slot as u16, entry })
+            Some(RedoOp::insertion(slot as u16, entry))
         }
         Err(_) => None,
     }

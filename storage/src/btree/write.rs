@@ -213,8 +213,8 @@ fn common_ends(old: &[u8], new: &[u8]) -> (usize, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::btree::put_within_leaf;
     use crate::ids::PageNo;
-    use crate::page::EntryBytes;
     use crate::record::Record;
     use crate::record::redo::redo;
     use crate::row::RowVersion;
@@ -234,10 +234,7 @@ mod tests {
         for (columns, writer, revision, expected) in cases {
             let (mut value, mut bytes) = (columns.to_vec(), Vec::new());
             RowVersion { origin: ORIGIN, writer, revision }.encode(&mut value);
-            let op = match revision {
-                0 => RedoOp::insertion(0, EntryBytes { suffix: b"k", value: &value, out_of_line: false }),
-                _ => update_op(0, page.raw_value(0).0, &value),
-            };
+            let op = put_within_leaf(&page, b"k", &value).unwrap();
             Record { page: PageNo(1), op }.encode(&mut bytes);
             assert_eq!(&bytes[1..], expected);
             redo(&mut page, &Record::decode_exact(&bytes).unwrap().op).unwrap();
