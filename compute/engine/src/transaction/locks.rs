@@ -97,6 +97,24 @@ impl Locks {
         self.spilled.as_ref().map_or(0, |spilled| spilled.end())
     }
 
+    /// A position for [`Locks::release_rows_from`].
+    pub fn row_position(&self) -> u64 {
+        self.spilled_rows() + self.rows.len() as u64
+    }
+
+    /// Releases the row locks that were granted from a position on. `lsn` is as for [`Locks::finish`].
+    #[inline]
+    pub fn release_rows_from(&mut self, table: &LockTable, position: u64, lsn: Option<Lsn>) {
+        let kept = position.saturating_sub(self.spilled_rows()) as usize;
+        release_grants(table, self.owner, &mut self.rows, kept, lsn);
+        if let Some(spilled) = self.spilled.as_mut().filter(|spilled| position < spilled.end()) {
+            if let Some(lsn) = lsn {
+                table.commit_lsns.note_release_of_spilled(lsn);
+            }
+            spilled.release_from(table, position);
+        }
+    }
+
     /// The reservations, which are released together with the locks.
     pub fn reservations(&mut self, engine: &Engine) -> &mut Reservations {
         let owner = self.owner;
@@ -118,7 +136,7 @@ impl Locks {
     }
 
     pub fn savepoint(&mut self, id: SavepointId) {
-        let rows = self.spilled_rows() + self.rows.len() as u64;
+        let rows = self.row_position();
         let reservations = self.reservations.as_ref().map(|reservations| reservations.savepoint());
         let mark = Mark { rows, reservations, advisory: self.advisory.len(), tables: self.tables.clone() };
         self.savepoints.push((id, mark));
@@ -156,33 +174,30 @@ impl Locks {
             (Some(reservations), Some(savepoint)) => reservations.rollback_to(savepoint),
             _ => self.reservations = None,
         }
-        let note_release = |name, modes| {
-            if let Some(lsn) = lsn {
-                table.commit_lsns.note_release(name, modes, lsn);
-            }
-        };
-        let kept_rows = mark.rows.saturating_sub(self.spilled_rows()) as usize;
-        for (grants, kept) in [(&mut self.rows, kept_rows), (&mut self.advisory, mark.advisory)] {
-            // Oldest first: a lock that was raised goes in one step, or a later waiter for a weaker mode would overtake the others.
-            for grant in &grants[kept..] {
-                note_release(grant.name, grant.modes);
-                table.weaken(self.owner, grant.name, grant.before);
-            }
-            grants.truncate(kept);
-        }
-        if let Some(spilled) = self.spilled.as_mut().filter(|spilled| mark.rows < spilled.end()) {
-            if let Some(lsn) = lsn {
-                table.commit_lsns.note_release_of_spilled(lsn);
-            }
-            spilled.release_from(table, mark.rows);
-        }
+        self.release_rows_from(table, mark.rows, lsn);
+        release_grants(table, self.owner, &mut self.advisory, mark.advisory, lsn);
         // Tables are only appended, so they have the same positions in the mark.
         for (at, (oid, modes)) in self.tables.iter().enumerate() {
             let released = mark.tables.get(at).map_or(*modes, |(_, kept)| modes.minus(*kept));
             if released != LockModes::NONE {
-                note_release(LockName::table(*oid), *modes);
+                if let Some(lsn) = lsn {
+                    table.commit_lsns.note_release(LockName::table(*oid), *modes, lsn);
+                }
                 table.release_table(self.owner, *oid, released);
             }
         }
     }
+}
+
+/// Releases the grants after the first `kept`.
+#[inline]
+fn release_grants(table: &LockTable, owner: OwnerId, grants: &mut Vec<Grant>, kept: usize, lsn: Option<Lsn>) {
+    // Oldest first: a lock that was raised goes in one step, or a later waiter for a weaker mode would overtake the others.
+    for grant in grants.iter().skip(kept) {
+        if let Some(lsn) = lsn {
+            table.commit_lsns.note_release(grant.name, grant.modes, lsn);
+        }
+        table.weaken(owner, grant.name, grant.before);
+    }
+    grants.truncate(kept);
 }

@@ -18,6 +18,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
@@ -153,6 +154,15 @@ pub enum LockedRow {
     WrittenByLaterStatement,
     /// [`WaitPolicy::Skip`] and another transaction holds it.
     Skipped,
+}
+
+impl LockedRow {
+    /// The outcome for a table's row with this [`RowVersion::origin`]: it is deleted if another row has been inserted under its key.
+    #[inline]
+    pub fn of_origin(self, origin: u32) -> Self {
+        let is_other = |row: &[u8]| RowVersion::split(row).is_ok_and(|(_, version)| version.origin != origin);
+        if matches!(&self, Self::Changed(row) if is_other(row)) { Self::Deleted } else { self }
+    }
 }
 
 /// Scan direction.

@@ -98,6 +98,7 @@ pub trait Statements {
         id: StatementId,
         tree: TreeId,
         key: &mut Bytes,
+        origin: u32,
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow>;
@@ -297,11 +298,18 @@ impl Statement {
     /// [`Statement::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its
     /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
     ///
-    /// The caller tells by the version of a changed row whether it is still the same row. With [`RowLockMode::KeyShare`] it gets that
-    /// row under REPEATABLE READ too, and raises 40001 itself if a key differs.
+    /// Under READ COMMITTED, a row that no longer has its [`origin`](LockedRow::of_origin) is deleted, and a deleted row is left
+    /// unlocked. Under REPEATABLE READ, [`RowLockMode::KeyShare`] gets a changed row: the caller raises 40001 if its origin or a key differs.
     #[inline]
-    pub fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
-        self.transaction.follow_row(self.id, tree, key, mode, wait)
+    pub fn follow_row(
+        &self,
+        tree: TreeId,
+        key: &mut Bytes,
+        origin: u32,
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<LockedRow> {
+        self.transaction.follow_row(self.id, tree, key, origin, mode, wait)
     }
 
     /// Marks the statement, which has just begun, as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.

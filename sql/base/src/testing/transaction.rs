@@ -276,10 +276,16 @@ impl Statements for MemoryTransaction {
         id: StatementId,
         tree: TreeId,
         key: &mut Bytes,
+        origin: u32,
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        match self.lock_row(id, tree, key, mode, wait) {
+        let mark = self.shared.locks.mark(self.owner);
+        match self.lock_row(id, tree, key, mode, wait).map(|locked| locked.of_origin(origin)) {
+            Ok(LockedRow::Deleted) => {
+                self.shared.locks.release_after(self.owner, mark);
+                Ok(LockedRow::Deleted)
+            }
             Err(error) if mode == RowLockMode::KeyShare && error.state() == SqlState::SERIALIZATION_FAILURE => {
                 self.get_latest(tree, key)?.map(LockedRow::Changed).ok_or(error)
             }

@@ -307,7 +307,7 @@ impl RowWriter {
         }
         let (access, statement) = (&*self.access, cx.statement());
         let Located { mut key, version, has_out_of_line: is_long } = access.locate(&row[decoders.len()])?;
-        Ok(match statement.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
+        Ok(match statement.follow_row(access.tree(), &mut key, version.origin, mode, WaitPolicy::Block)? {
             LockedRow::Unchanged if is_long => {
                 let bytes = statement.get(access.tree(), &key)?;
                 let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
@@ -324,8 +324,6 @@ impl RowWriter {
                 out_of_line: OutOfLineValues::default(),
                 member: None,
             }),
-            // Another row has been inserted under its key.
-            LockedRow::Changed(bytes) if version_of(&bytes)?.origin != version.origin => TargetState::Deleted,
             LockedRow::Changed(bytes) => {
                 let version = version_of(&bytes)?;
                 let mut latest = Row::new();

@@ -49,6 +49,7 @@ impl EngineTransaction {
     /// Locks the row that `snapshot` shows at `key` where commits have left it. Each further round needs another such commit.
     fn lock_committed_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn, mode: RowLockMode) -> Result<Option<Bytes>> {
         let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
+        let position = self.shared.state.lock().locks.row_position();
         loop {
             self.shared.interrupt.check()?;
             let location = locate();
@@ -70,7 +71,11 @@ impl EngineTransaction {
             if is_lost {
                 return Err(too_many_moves());
             }
-            return Ok((!self.is_replaced(tree, key, snapshot, &present)?).then_some(present));
+            if self.is_replaced(tree, key, snapshot, &present)? {
+                self.release_deleted_row(position);
+                return Ok(None);
+            }
+            return Ok(Some(present));
         }
     }
 

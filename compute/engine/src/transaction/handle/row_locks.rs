@@ -99,10 +99,14 @@ impl EngineTransaction {
         id: StatementId,
         tree: TreeId,
         key: &mut Bytes,
+        origin: u32,
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        let snapshot = self.shared.state.lock().statements.get(id)?.snapshot;
+        let (snapshot, position) = {
+            let state = self.shared.state.lock();
+            (state.statements.get(id)?.snapshot, state.locks.row_position())
+        };
         let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
         let (location, locked) = loop {
             let location = locate();
@@ -121,16 +125,27 @@ impl EngineTransaction {
                 None => self.shared.interrupt.check()?,
             }
         };
-        match (location, locked) {
+        let locked = match (location, locked) {
             (Location::Moved(to), LockedRow::Unchanged | LockedRow::Changed(_)) => {
                 *key = to;
-                Ok(self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed))
+                self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed)
             }
             (Location::Unknown, locked) if !matches!(locked, LockedRow::Unchanged | LockedRow::Skipped) => {
-                Err(too_many_moves())
+                return Err(too_many_moves());
             }
-            (_, locked) => Ok(locked),
+            (_, locked) => locked,
+        };
+        let locked = locked.of_origin(origin);
+        if matches!(locked, LockedRow::Deleted) {
+            self.release_deleted_row(position);
         }
+        Ok(locked)
+    }
+
+    /// Releases the lock of a row that turned out to be deleted. It would hold up the users of another row with that key.
+    #[cold]
+    pub(super) fn release_deleted_row(&self, position: u64) {
+        self.shared.state.lock().locks.release_rows_from(&self.engine.locks, position, None);
     }
 
     /// Makes the moves of a commit known. Must precede the release of its locks.

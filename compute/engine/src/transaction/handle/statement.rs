@@ -320,11 +320,12 @@ impl Statements for EngineTransaction {
         id: StatementId,
         tree: TreeId,
         key: &mut Bytes,
+        origin: u32,
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
         match self.options.isolation.is_by_statement() {
-            true => self.lock_moving_row(id, tree, key, mode, wait),
+            true => self.lock_moving_row(id, tree, key, origin, mode, wait),
             false => Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds")),
         }
     }

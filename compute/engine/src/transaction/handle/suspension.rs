@@ -38,6 +38,8 @@ impl EngineTransaction {
 
     #[cold]
     fn lock_suspensions(&self) -> Result<Vec<TreeId>> {
+        // A commit cannot be run again.
+        self.shared.interrupt.suspension.forbid();
         let mut own = self.engine.suspensions.all.lock().clone();
         own.retain(|suspension| self.has_written_to(suspension.table) && self.has_written_to(suspension.index));
         for suspension in &own {

@@ -81,7 +81,7 @@ impl LockRowsCode {
             let (target, locator) =
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
             let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;
-            let locked = cx.statement().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
+            let locked = cx.statement().follow_row(target.access.tree(), &mut key, seen.origin, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
                 LockedRow::Deleted | LockedRow::Skipped | LockedRow::WrittenByLaterStatement => return Ok(false),
@@ -90,19 +90,15 @@ impl LockRowsCode {
                     let reader = target.access.codec().reader(&bytes)?;
                     decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
                     let version = version_of(&bytes)?;
-                    let is_same_row = version.origin == seen.origin;
                     // Only the keys are locked, so the version of the snapshot is as good as any with the same keys.
                     if target.mode == RowLockMode::KeyShare
-                        && is_same_row
+                        && version.origin == seen.origin
                         && target.have_same_keys(&row[target.columns_at..], &latest)
                     {
                         continue;
                     }
                     if !cx.statement().options().isolation.is_by_statement() {
                         return Err(concurrent_update());
-                    }
-                    if !is_same_row {
-                        return Ok(false);
                     }
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
