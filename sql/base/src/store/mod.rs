@@ -343,6 +343,8 @@ pub trait Transaction: Statements + Send + Sync {
     /// Locks a key that a row is to be inserted at. What stands there now decides ([`Transaction::get_latest`]), not what
     /// the snapshot shows: a later commit of the same key is a duplicate under REPEATABLE READ, too.
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// [`Transaction::lock_key`] as [`RowLockMode::NoKeyUpdate`], for a key at which a row may be updated instead.
+    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Runs `probe`, which must not write, and releases the locks that it took unless it returns true. Calls do not nest.
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
     /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].

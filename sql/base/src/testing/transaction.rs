@@ -384,6 +384,11 @@ impl Transaction for MemoryTransaction {
         self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)
     }
 
+    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        let (name, mode) = (LockName::Row(tree, Bytes::copy_from_slice(key)), LockMode::Row(RowLockMode::NoKeyUpdate));
+        self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)
+    }
+
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
         let mark = self.shared.locks.mark(self.owner);
         let keeps = probe();

@@ -234,6 +234,7 @@ impl TableAccess {
     }
 
     /// Locks the keys of unique indexes that a row gives up or gets, until it meets one that another row has.
+    /// An unchecked index counts too: an entry that is written too early would be deleted by the row that gives up its key.
     fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
         for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
             let is_same =

@@ -438,6 +438,13 @@ impl Transaction for EngineTransaction {
         if tree.is_temporary() { Ok(()) } else { self.lock_rows(tree, &[key]) }
     }
 
+    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        if self.is_own_tree(tree) {
+            return Ok(());
+        }
+        self.acquire_row_if(tree, key, RowLockMode::NoKeyUpdate, WaitPolicy::Block, || true).map(drop)
+    }
+
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
         /// A savepoint of the locks alone, later than all others.
         const PROBE: SavepointId = SavepointId(!0);

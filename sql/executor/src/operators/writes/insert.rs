@@ -233,8 +233,12 @@ impl ConflictAction {
                     access.indexes()[*position].entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive
                 }
             };
-            if exclusive && let Some(holder) = access.holder(cx.write_context(), *arbiter, &key)? {
-                let statement = cx.statement();
+            if !exclusive {
+                continue;
+            }
+            let (statement, tree) = (cx.statement(), access.unique_tree(*arbiter));
+            statement.lock_key_for_upsert(tree, &key)?;
+            if let Some(holder) = statement.get_latest(tree, &key)? {
                 if !statement.options().isolation.is_by_statement() {
                     // A row that the snapshot does not show must not decide what happens: 40001.
                     let (tree, key, mode) = match arbiter {
@@ -242,7 +246,7 @@ impl ConflictAction {
                         UniqueKey::Index(position) if !access.indexes()[*position].index().valid => {
                             (access.tree(), access.indexes()[*position].row_key(&key, &holder)?, RowLockMode::KeyShare)
                         }
-                        _ => (access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
+                        _ => (tree, &key[..], RowLockMode::NoKeyUpdate),
                     };
                     statement.lock_row(tree, key, mode, WaitPolicy::Block)?;
                     // An index entry has no version.
@@ -288,7 +292,7 @@ fn lock_existing(
             Bytes::copy_from_slice(access.indexes()[position].row_key(&key, &value)?)
         }
     };
-    let locked = statement.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
+    let locked = statement.lock_row(access.tree(), &key, RowLockMode::NoKeyUpdate, WaitPolicy::Block)?;
     if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
