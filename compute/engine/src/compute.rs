@@ -560,6 +560,10 @@ impl Store for Compute {
         self.engine.locks.status()
     }
 
+    fn snapshots_in_use(&self) -> Vec<Lsn> {
+        self.engine.snapshots.active()
+    }
+
     fn suspend_writes(&self, suspension: Suspension) -> Result<()> {
         self.engine.suspensions.set(suspension, true);
         Ok(())

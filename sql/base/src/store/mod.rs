@@ -603,6 +603,10 @@ pub trait Store: Send + Sync {
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         None
     }
+    /// The LSNs at which open transactions read, ascending, as far as the store tracks them.
+    fn snapshots_in_use(&self) -> Vec<Lsn> {
+        Vec::new()
+    }
     /// Begins a suspension, which lasts until [`Store::resume_writes`] or the end of this compute.
     fn suspend_writes(&self, _suspension: Suspension) -> Result<()> {
         Err(SqlError::unsupported("an index build beside overlapping writers in a store without a log"))

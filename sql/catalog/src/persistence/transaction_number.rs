@@ -2,11 +2,11 @@
 //!
 //! They come from blocks that are reserved in the counters tree before use, so no number repeats after a restart or a failover,
 //! or in the history of a branch. The outcomes of the latest transactions are kept in
-//! memory, so that a snapshot, which is an LSN, can be told in numbers.
+//! memory, so that a snapshot, which is an LSN, can be told in numbers. A snapshot that stays in use is translated before they are forgotten.
 //!
 //! A writer locks only the stripe of its session, and passes outcomes on in batches. The functions that read them lock all stripes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -73,6 +73,10 @@ struct States {
     commits: VecDeque<Commit>,
     /// The newest commit that is no longer among them.
     forgotten: u64,
+    /// The greatest number among those commits.
+    forgotten_number: u64,
+    /// The old snapshots in use, each with its `xmax` and the lower numbers that it does not see.
+    preserved: BTreeMap<Lsn, (u64, BTreeSet<u64>)>,
     aborted: BTreeSet<u64>,
     /// From this number on, a transaction that has ended and is not among `aborted` has committed.
     known_from: u64,
@@ -95,6 +99,7 @@ impl States {
                         && let Some(oldest) = self.commits.pop_front()
                     {
                         self.forgotten = self.forgotten.max(oldest.lsn.0);
+                        self.forgotten_number = self.forgotten_number.max(oldest.number);
                     }
                     let greatest_lsn = self.commits.back().map_or(lsn, |last| last.greatest_lsn.max(lsn));
                     self.commits.push_back(Commit { number, lsn, greatest_lsn });
@@ -119,7 +124,61 @@ struct Census<'a> {
     states: MutexGuard<'a, States>,
 }
 
+impl Census<'_> {
+    /// The transactions whose writes a snapshot may lack.
+    fn unseen(&self, at: Lsn) -> impl Iterator<Item = u64> {
+        let running = self.running.iter().filter(move |(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
+        running.map(|(number, _)| *number).chain(self.states.committed_after(at))
+    }
+
+    /// The `xmax` of a snapshot, and the lower numbers that it does not see. 72000 if they are no longer known.
+    fn translate(&self, at: Lsn) -> Result<(u64, BTreeSet<u64>)> {
+        if self.states.forgotten > at.0 {
+            let too_old = || SqlError::new(SqlState::new("72000"), "snapshot too old");
+            return self.states.preserved.get(&at).cloned().ok_or_else(too_old);
+        }
+        // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
+        let (mut xmax, mut unseen) = (self.next, self.unseen(at).collect::<BTreeSet<u64>>());
+        while unseen.remove(&(xmax - 1)) {
+            xmax -= 1;
+        }
+        Ok((xmax, unseen))
+    }
+
+    /// [`Census::translate`] with a low `xmax`, so that only transactions that were running at the snapshot are listed.
+    fn translate_briefly(&self, at: Lsn) -> (u64, BTreeSet<u64>) {
+        let running = self.running.iter().filter(|(_, commit)| commit.get().is_some_and(|lsn| *lsn <= at));
+        let ended = self.states.commits.iter().filter(|commit| commit.lsn <= at).map(|commit| commit.number);
+        let last_seen = running.map(|(number, _)| *number).chain(ended).fold(self.states.forgotten_number, u64::max);
+        let xmax = self.unseen(at).min().unwrap_or(self.next).max(last_seen + 1);
+        (xmax, self.unseen(at).filter(|number| *number < xmax).collect())
+    }
+
+    /// Translates the snapshots in use that are half as old as they can get, and drops those that have ended. `in_use` ascends.
+    fn preserve(&mut self, in_use: &[Lsn]) {
+        self.states.preserved.retain(|at, _| in_use.binary_search(at).is_ok());
+        let Some(old) = self.states.commits.iter().nth_back(OUTCOMES / 2).map(|commit| commit.greatest_lsn) else {
+            return;
+        };
+        for at in in_use.iter().copied().take_while(|at| *at < old) {
+            if self.states.forgotten <= at.0 && !self.states.preserved.contains_key(&at) {
+                let translated = self.translate_briefly(at);
+                self.states.preserved.insert(at, translated);
+            }
+        }
+    }
+}
+
 impl TransactionNumbers {
+    /// The work that is due once for each block. An early reservation is durable when it is needed, so writers do not wait for it.
+    #[cold]
+    fn look_ahead(&self, source: NumberSource<'_>) -> Result<()> {
+        self.reserve(source)?;
+        let in_use = source.store.snapshots_in_use();
+        self.census(source)?.preserve(&in_use);
+        Ok(())
+    }
+
     /// Reserves the next block, unless there is one. The lock of the counter's key admits one transaction at a time.
     #[cold]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
@@ -188,9 +247,8 @@ impl TransactionNumbers {
             };
             stripe.running.push((number, commit));
             drop(stripe);
-            // An early reservation is durable when it is needed, so writers do not wait for it.
             if end - number == BLOCK / 2 {
-                self.reserve(source).inspect_err(|_| self.end(process, number, None))?;
+                self.look_ahead(source).inspect_err(|_| self.end(process, number, None))?;
             }
             return Ok(number);
         }
@@ -208,18 +266,7 @@ impl TransactionNumbers {
 
     /// `xmin`, `xmax`, and the transactions other than `own` whose writes a snapshot at an LSN may yet lack.
     pub fn snapshot(&self, at: Lsn, own: Option<u64>, source: NumberSource<'_>) -> Result<Vec<u64>> {
-        let Census { next, running, states } = self.census(source)?;
-        if states.forgotten > at.0 {
-            return Err(SqlError::new(SqlState::new("72000"), "snapshot too old"));
-        }
-        let running = running.iter().filter(|(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
-        let mut unseen: BTreeSet<u64> = running.map(|(number, _)| *number).collect();
-        unseen.extend(states.committed_after(at));
-        // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
-        let mut xmax = next;
-        while unseen.remove(&(xmax - 1)) {
-            xmax -= 1;
-        }
+        let (xmax, unseen) = self.census(source)?.translate(at)?;
         let bounds = [unseen.first().copied().unwrap_or(xmax), xmax];
         Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
     }
@@ -282,6 +329,23 @@ mod tests {
         numbers.end(2, early, Some(Lsn(10)));
         numbers.end(1, late, Some(Lsn(20)));
         assert_eq!(numbers.snapshot(Lsn(15), None, source)?, [running, early + 1, running, late]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_snapshot_outlives_the_outcomes_while_it_is_in_use() -> Result<()> {
+        let states = Mutex::new(States::default());
+        let (mut census, at) = (Census { next: FIRST, running: Vec::new(), states: states.lock() }, Lsn(10));
+        for _ in 0..2 * OUTCOMES as u64 / BLOCK {
+            let outcome = |number: u64| (number, (number != 50).then_some(Lsn(if number == 7 { 20 } else { number })));
+            let ended = (census.next..census.next + BLOCK).map(outcome).collect();
+            census.states.record(&mut Stripe { running: Vec::new(), ended });
+            census.next += BLOCK;
+            census.preserve(&[at]);
+        }
+        assert_eq!(census.translate(at)?, (11, BTreeSet::from([7])));
+        census.preserve(&[]);
+        assert_eq!(census.translate(at).unwrap_err().code(), "72000");
         Ok(())
     }
 
