@@ -151,6 +151,35 @@ async fn a_build_ends_although_a_writer_is_always_open() {
     program.stop();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_is_rebuilt_and_dropped_although_a_writer_is_always_open() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let (writers, other) = ([program.connect().await, program.connect().await], program.connect().await);
+    run(&other, TABLES).await;
+    run(&other, "CREATE UNIQUE INDEX i ON t (code); CREATE INDEX j ON t (p, code)").await;
+    let write =
+        |turn: usize| format!("BEGIN; SET LOCAL lock_timeout = '5s'; UPDATE t SET code = -code WHERE id = {turn}");
+    for (step, indexes) in [("REINDEX TABLE CONCURRENTLY t", 3), ("DROP INDEX CONCURRENTLY i", 2)] {
+        let mut turn = 1;
+        run(&writers[1], &write(turn)).await;
+        let migration = start(&program, &other, step).await;
+        while !migration.is_finished() {
+            turn += 1;
+            assert!(turn < 3000, "{step} does not end");
+            run(&writers[turn % 2], &write(turn)).await;
+            run(&writers[(turn + 1) % 2], "COMMIT").await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        migration.await.expect("it ends").unwrap_or_else(|error| panic!("{step}: {error:?}"));
+        run(&writers[turn % 2], "COMMIT").await;
+        assert_eq!(count(&other, "pg_index WHERE indrelid = 't'::regclass").await, indexes, "{step}");
+        assert_eq!(count(&other, "pg_index WHERE NOT indisvalid").await, 0, "{step}");
+        assert_eq!(program.check(), "", "{step}");
+    }
+    program.stop();
+}
+
 /// Changes rows of one remainder of `id`, keeping `code` unique at each commit.
 async fn write(client: Client, remainder: u64, stop: Arc<AtomicBool>) -> u64 {
     let (mut random, mut commits) = (Random(remainder + 1), 0);

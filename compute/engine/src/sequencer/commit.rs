@@ -83,6 +83,8 @@ pub(crate) struct Commit {
     pub(crate) trees: Vec<CommitTree>,
     /// Trees that this commit drops; their pages stay until they are given back in the background.
     pub(crate) dropped: Vec<TreeId>,
+    /// Indexes that later statements no longer maintain. Their trees are dropped by a later commit.
+    pub(crate) retired: Vec<TreeId>,
     /// Trees that this commit makes visible; older snapshots must not see them.
     pub(crate) attached: Vec<TreeId>,
     /// The serializable transaction that must still be allowed to commit.

@@ -58,7 +58,7 @@ impl Tracker {
         if let Some(id) = commit.validation {
             self.state.lock().conflicts.commit(id, lsn);
         }
-        for tree in &commit.dropped {
+        for tree in commit.dropped.iter().chain(&commit.retired) {
             self.state.lock().conflicts.drop_tree(*tree);
         }
     }

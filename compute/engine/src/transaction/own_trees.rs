@@ -12,6 +12,8 @@ pub(super) struct Trees {
     pub(super) dropped: Vec<TreeId>,
     /// Provisional trees of earlier commits. The tree of pending frees names them as dropped until this transaction commits.
     pub(super) adopted: Vec<TreeId>,
+    /// Trees of earlier commits that become provisional.
+    pub(super) retired: Vec<TreeId>,
 }
 
 /// Where [`Trees`] stood, how many loads had begun and how many rows had moved.
@@ -20,6 +22,7 @@ pub(super) struct TreesMark {
     pub(super) created: usize,
     pub(super) dropped: usize,
     pub(super) adopted: usize,
+    pub(super) retired: usize,
     pub(super) loads: u64,
     pub(super) moves: usize,
 }

@@ -76,6 +76,7 @@ impl State {
             created: self.trees.created.len(),
             dropped: self.trees.dropped.len(),
             adopted: self.trees.adopted.len(),
+            retired: self.trees.retired.len(),
             loads: self.loads,
             moves: self.moves.mark(),
         }

@@ -428,6 +428,8 @@ impl Transaction for MemoryTransaction {
     /// This store has no pages to free.
     fn make_provisional(&self, _: TreeId) {}
 
+    fn retire_tree(&self, _: TreeId) {}
+
     fn adopt_tree(&self, tree: TreeId) -> Result<()> {
         self.writable(tree)
     }

@@ -212,7 +212,7 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
     work.require_unused(table, "DROP INDEX")?;
     work.release_index(plain.oid, &format!("index {index}"), cascade)?;
     if concurrently && !work.is_temporary(table.schema) {
-        work.lock_yielding(table.oid, TableLockMode::AccessExclusive, || Ok(()))?;
+        work.withdraw_index(table, plain)?;
     }
     work.context.transaction.drop_tree(plain.tree())?;
     let table = work.catalog.table(table.oid).ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;

@@ -36,24 +36,40 @@ impl Drop for Suspended<'_> {
 impl DdlTransaction<'_> {
     /// Builds a new index of a table that is locked in SHARE UPDATE EXCLUSIVE mode. The caller enters the result in the catalog.
     pub fn create_online(&self, table: &Arc<Table>, index: &Index) -> Result<Arc<Index>> {
+        self.build_beside_writers(table, index, NO_WRITERS).map(|(index, _)| index)
+    }
+
+    /// Builds a new index, and returns whether the catalog lists it as invalid. If not, the table is now locked in `mode`.
+    pub(super) fn build_beside_writers(
+        &self,
+        table: &Arc<Table>,
+        index: &Index,
+        mode: TableLockMode,
+    ) -> Result<(Arc<Index>, bool)> {
         let build = self.autonomous(|work| Build::load(work, table, index))?;
         let (index, mut is_adopted) = (Arc::clone(&build.index), false);
-        let outcome = self.complete_online(table, build, &mut is_adopted);
+        let outcome = self.complete_online(table, build, mode, &mut is_adopted);
         // Also after an error: the rollback then frees the tree.
         if !is_adopted {
             self.context.transaction.adopt_tree(index.tree())?;
         }
-        outcome.map(|()| index)
+        outcome.map(|()| (index, is_adopted))
     }
 
     /// Sets `is_adopted` once another transaction has taken over the tree.
-    fn complete_online(&self, table: &Arc<Table>, build: Build, is_adopted: &mut bool) -> Result<()> {
+    fn complete_online(
+        &self,
+        table: &Arc<Table>,
+        build: Build,
+        mode: TableLockMode,
+        is_adopted: &mut bool,
+    ) -> Result<()> {
         let (transaction, store, index) =
             (self.context.transaction, &**self.context.manager.store(), Arc::clone(&build.index));
         let mut catch_up = CatchUp::new(store, table, vec![build])?;
-        self.wait_for_writers(table)?;
+        self.wait_for_users(table, mode)?;
         catch_up.approach(self)?;
-        if transaction.lock_table_within(self.catalog.lock_key(table.oid), NO_WRITERS, PATIENCE_MS)? {
+        if transaction.lock_table_within(self.catalog.lock_key(table.oid), mode, PATIENCE_MS)? {
             return catch_up.finish(self);
         }
         let suspension = Suspension { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
@@ -80,14 +96,24 @@ impl DdlTransaction<'_> {
         self.require_all_entries(table, &index)
     }
 
-    fn wait_for_writers(&self, table: &Table) -> Result<()> {
-        self.report_phase(Phase::WaitingForWriters);
-        self.context.transaction.wait_for_lockers(self.catalog.lock_key(table.oid), NO_WRITERS)
+    pub(super) fn wait_for_writers(&self, table: &Table) -> Result<()> {
+        self.wait_for_users(table, NO_WRITERS)
     }
 
-    fn publish_unfinished(&mut self, table: &Table, index: &Index, stage: BuildStage) -> Result<()> {
+    /// Waits for the present holders of locks that conflict with `mode`, without holding up later ones.
+    pub(super) fn wait_for_users(&self, table: &Table, mode: TableLockMode) -> Result<()> {
+        self.report_phase(Phase::WaitingForWriters);
+        self.context.transaction.wait_for_lockers(self.catalog.lock_key(table.oid), mode)
+    }
+
+    /// Writes a table with an index that is invalid. One that it has keeps its position, which is the order of key locks.
+    pub(super) fn publish_unfinished(&mut self, table: &Table, index: &Index, stage: BuildStage) -> Result<()> {
         let mut table = table.clone();
-        table.indexes.push(Arc::new(Index { valid: false, stage, ..index.clone() }));
+        let invalid = Arc::new(Index { valid: false, stage, ..index.clone() });
+        match table.indexes.iter().position(|known| known.oid == index.oid) {
+            Some(position) => table.indexes[position] = invalid,
+            None => table.indexes.push(invalid),
+        }
         self.put_table(table)
     }
 

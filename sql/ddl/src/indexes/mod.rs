@@ -5,3 +5,4 @@ mod handover;
 pub(crate) mod index;
 pub(crate) mod online_index;
 pub(crate) mod progress;
+mod retirement;

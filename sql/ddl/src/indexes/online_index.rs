@@ -9,7 +9,7 @@
 //!
 //! The table is locked in SHARE UPDATE EXCLUSIVE mode throughout, so its definition stays. Unlike in PostgreSQL, a build that fails or
 //! is lost in a crash leaves no invalid index: a provisional tree is freed unless it is adopted. Where writers cannot be locked out
-//! at once, CREATE INDEX replaces the switch by the steps of `handover.rs`.
+//! at once, the steps of `handover.rs` and `retirement.rs` replace the switch.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

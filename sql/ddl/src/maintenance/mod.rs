@@ -285,19 +285,36 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
     let _progress =
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
     let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
+    let is_online = concurrently && !work.is_temporary(old.schema);
     let mut chosen = Vec::new();
     for index in old.indexes.iter().filter(|index| is_chosen(index)) {
-        work.context.transaction.drop_tree(index.tree())?;
         let mut index = Index { valid: true, stage: Default::default(), ..Index::clone(index) };
         work.collate_index(&old, &mut index)?;
-        chosen.push(index);
+        if is_online && work.can_exchange_tree(&old, &index) {
+            work.autonomous(|work| work.rebuild_online(&index))?;
+            // Waits until that commit is durable.
+            work.next_step_at_newest()?;
+            work.refresh()?;
+        } else {
+            work.context.transaction.drop_tree(index.tree())?;
+            chosen.push(index);
+        }
     }
-    let built = match concurrently && !work.is_temporary(old.schema) {
+    if chosen.is_empty() {
+        return Ok(());
+    }
+    let old =
+        work.catalog.table(table).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
+    let built: Vec<Arc<Index>> = match is_online {
         // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
         true => work.build_online(&old, &chosen)?,
         false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
     };
     let mut table = Table::clone(&old);
-    table.indexes.iter_mut().filter(|index| is_chosen(index)).zip(built).for_each(|(index, built)| *index = built);
+    for index in &mut table.indexes {
+        if let Some(built) = built.iter().find(|built| built.oid == index.oid) {
+            *index = Arc::clone(built);
+        }
+    }
     work.put_table(table)
 }

@@ -150,6 +150,7 @@ impl EngineTransaction {
         // A cancel must not leave it half done.
         let _whole = alluvium_base::supervision::shielded();
         state.trees.dropped.truncate(mark.dropped);
+        state.trees.retired.truncate(mark.retired);
         self.engine.reclaim_later(state.trees.abandon_adopted(mark.adopted));
         state.moves.rollback_to(mark.moves);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
@@ -245,6 +246,10 @@ impl EngineTransaction {
             attached.push(tree);
             rows.insert(Box::from(&PendingFree::Dropped { tree }.key()[..]), Write::Delete);
         }
+        let retired = std::mem::take(&mut state.trees.retired);
+        for row in retired.iter().map(|tree| PendingFree::Dropped { tree: *tree }) {
+            rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
+        }
         for tree in dropped {
             if reclaim.iter().any(|row| matches!(row, PendingFree::Run { first, .. } if *first == tree.0)) {
                 continue;
@@ -265,7 +270,7 @@ impl EngineTransaction {
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
         let catalog_keys = catalog.and_then(|tree| tree.writes.catalog_keys());
         let mode = self.commit_mode();
-        (Commit { mode, keeps_schema, catalog_keys, trees, dropped: gone, attached, validation, lsn }, reclaim)
+        (Commit { mode, keeps_schema, catalog_keys, trees, dropped: gone, retired, attached, validation, lsn }, reclaim)
     }
 }
 
@@ -588,6 +593,10 @@ impl Transaction for EngineTransaction {
         self.shared.with_own(tree, |own| own.is_provisional = true);
     }
 
+    fn retire_tree(&self, tree: TreeId) {
+        self.shared.state.lock().trees.retired.push(tree);
+    }
+
     fn adopt_tree(&self, tree: TreeId) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {
@@ -674,8 +683,13 @@ impl Transaction for EngineTransaction {
             drop(state);
             return self.commit_with_temporary(*changes, writes);
         }
-        let Trees { created, dropped, adopted } = &state.trees;
-        if state.overlay.is_empty() && created.is_empty() && dropped.is_empty() && adopted.is_empty() {
+        let Trees { created, dropped, adopted, retired } = &state.trees;
+        if state.overlay.is_empty()
+            && created.is_empty()
+            && dropped.is_empty()
+            && adopted.is_empty()
+            && retired.is_empty()
+        {
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
             // What it was shown under locks must last, too.

@@ -1,0 +1,90 @@
+//! The end of DROP INDEX CONCURRENTLY and REINDEX CONCURRENTLY where the users of a table overlap, so that they cannot be locked out.
+//!
+//! ```text
+//!   invalidate   new plans do not read the old index; wait for all users
+//!   uncheck      a unique index: writers no longer look for duplicates in it; wait for those that do
+//!   remove       the catalog no longer lists it, and its tree is provisional; wait for its last users
+//! ```
+//!
+//! REINDEX first builds a twin of the index (`handover.rs`), and exchanges their trees in the first step. A failure leaves an invalid
+//! index, as in PostgreSQL, or in the last wait a tree that the next primary frees.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{BuildStage, Index, Table, class};
+
+use super::online_index::PATIENCE_MS;
+use crate::transaction::DdlTransaction;
+
+/// The mode that waits for readers too: one that has planned with an old tree must not take its snapshot after the switch.
+const NO_USERS: TableLockMode = TableLockMode::AccessExclusive;
+
+impl DdlTransaction<'_> {
+    /// Ends all use of an index of a table that is locked in SHARE UPDATE EXCLUSIVE mode. The caller then drops it.
+    pub fn withdraw_index(&self, table: &Table, index: &Index) -> Result<()> {
+        self.wait_for_users(table, NO_USERS)?;
+        if self.context.transaction.lock_table_within(self.catalog.lock_key(table.oid), NO_USERS, PATIENCE_MS)? {
+            return Ok(());
+        }
+        self.retire(table, index)
+    }
+
+    /// Whether an index can get another tree beside open transactions. The locks of foreign keys and of constraints that are
+    /// checked later are named by the tree.
+    pub fn can_exchange_tree(&self, table: &Arc<Table>, index: &Index) -> bool {
+        let mut keys = self.catalog.references_into(table).into_iter();
+        let is_referenced =
+            index.unique && keys.any(|(_, key)| key.parent != table.oid || key.parent_index == index.oid);
+        !is_referenced && !index.is_checked_later()
+    }
+
+    /// Rebuilds an index that [allows it](Self::can_exchange_tree), in a transaction that does nothing else. The session has locked
+    /// its table in SHARE UPDATE EXCLUSIVE mode.
+    pub fn rebuild_online(&mut self, index: &Index) -> Result<()> {
+        let gone = || SqlError::internal("an index of a locked table no longer exists");
+        let table = self.catalog.table(index.table).cloned().ok_or_else(gone)?;
+        let name = self.free_name(table.schema, &index.name, "", "ccnew", &[]);
+        let (name, oid) = (self.index_name(&table, Some(name), &[], "")?, self.allocate_oid()?);
+        let twin = |of: &Index| Index {
+            oid,
+            name: name.clone(),
+            constraint: false,
+            constraint_oid: 0,
+            primary: false,
+            ..of.clone()
+        };
+        let (built, is_listed) = self.build_beside_writers(&table, &twin(index), NO_USERS)?;
+        let mut table = Table::clone(&table);
+        let place = table.indexes.iter_mut().find(|known| known.oid == index.oid).ok_or_else(gone)?;
+        let old = std::mem::replace(place, Arc::new(Index { tree: built.tree, ..index.clone() }));
+        if is_listed {
+            self.retire(&table, &twin(&old))?;
+        } else {
+            self.put_table(table)?;
+        }
+        self.context.transaction.drop_tree(old.tree())
+    }
+
+    /// Commits the steps of the module. The catalog then has `table` without `index`.
+    fn retire(&self, table: &Table, index: &Index) -> Result<()> {
+        let is_checked = index.unique && !index.is_unchecked();
+        let stage = if is_checked { BuildStage::Checked } else { BuildStage::Unchecked };
+        self.autonomous(|work| work.publish_unfinished(table, index, stage))?;
+        self.wait_for_users(table, NO_USERS)?;
+        if is_checked {
+            self.autonomous(|work| work.publish_unfinished(table, index, BuildStage::Unchecked))?;
+            self.wait_for_writers(table)?;
+        }
+        self.autonomous(|work| {
+            let mut table = table.clone();
+            table.indexes.retain(|known| known.oid != index.oid);
+            work.context.transaction.retire_tree(index.tree());
+            work.delete_comments(class::RELATION, index.oid)?;
+            work.put_table(table)
+        })?;
+        // `alluvium_check` reads invalid indexes too.
+        self.wait_for_users(table, NO_USERS)
+    }
+}
