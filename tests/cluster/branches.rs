@@ -89,6 +89,10 @@ fn bring_back_a_table(ctl: &Ctl, main: SocketAddr) -> String {
     let dump = client_program("pg_dump", main).args(["--table", "orders", &rescue]).output();
     crate::harness::tools::psql_text(main, &[], &succeeded("pg_dump", dump.expect("it starts")));
     assert_eq!(query(main, "SELECT count(*) FROM orders"), "1000");
+    // The branch repeats no row version of its history.
+    at(&rescue, "UPDATE orders SET id = id WHERE id = 1");
+    let newer = "SELECT id FROM orders WHERE xmin::text::bigint > (SELECT xmin::text::bigint FROM orders WHERE id = 2)";
+    assert_eq!(at(&rescue, newer), "1");
     at(&rescue, "DELETE FROM orders WHERE id > 10");
     assert_eq!(at(&rescue, "SELECT count(*), current_setting('alluvium.branch') FROM orders"), "10|rescue");
     assert_eq!(query(main, "SELECT count(*), current_setting('alluvium.branch') FROM orders"), "1000|main");

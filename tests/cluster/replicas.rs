@@ -193,6 +193,8 @@ async fn a_standby_takes_over() {
         };
         println!("writes go on {:.2} s after the primary was killed", begun.elapsed().as_secs_f64());
         assert_eq!(number(&writer, "SELECT count(*) FROM t").await, round + 1, "nothing is lost");
+        let versions = number(&writer, "SELECT count(DISTINCT xmin::text) FROM t").await;
+        assert_eq!(versions, round + 1, "no primary repeats a row version");
         assert!(role(&standby).contains("200 OK"));
         primary =
             std::mem::replace(&mut standby, start("compute", &["--standby", "--temp-dir", &path(&round.to_string())]));
