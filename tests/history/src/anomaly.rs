@@ -25,6 +25,10 @@ pub enum Anomaly {
     WriteSkew,
     /// An acknowledged append is missing.
     LostAppend,
+    /// A failover has kept a part of a transaction.
+    PartialCommit,
+    /// A lost commit was read by a transaction that must not see it, or must not have committed then.
+    LostDependency,
     /// A value stands in a list twice.
     DuplicateAppend,
     /// A value that no transaction appended there.
@@ -54,6 +58,8 @@ impl Anomaly {
             Anomaly::NonadjacentCycle => "G-nonadjacent",
             Anomaly::WriteSkew => "G2-item (write skew)",
             Anomaly::LostAppend => "lost append",
+            Anomaly::PartialCommit => "partial commit",
+            Anomaly::LostDependency => "dependency on a lost commit",
             Anomaly::DuplicateAppend => "duplicate append",
             Anomaly::UnknownValue => "unknown value",
             Anomaly::IncompatibleOrder => "incompatible order",

@@ -60,6 +60,8 @@ impl Point {
 struct Span {
     from: u64,
     until: Option<u64>,
+    /// A snapshot that may hold undurable commits, which later ones of other transactions need not show.
+    is_private: bool,
 }
 
 #[derive(Default)]
@@ -137,7 +139,8 @@ impl Graph {
                 continue;
             }
             let point = self.add(Point::Snapshot { transaction: number });
-            self.spans.insert(point, Span { from: statement.begun, until: Some(statement.ended) });
+            let is_private = transaction.may_read_undurable(place);
+            self.spans.insert(point, Span { from: statement.begun, until: Some(statement.ended), is_private });
             last.into_iter().for_each(|last| self.arrow(last, point, Why::Order));
             last = Some(point);
             points.push(last);
@@ -149,7 +152,7 @@ impl Graph {
                 Outcome::Aborted | Outcome::Unknown => None,
             };
             let commit = self.add(Point::Commit { transaction: number });
-            self.spans.insert(commit, Span { from, until });
+            self.spans.insert(commit, Span { from, until, is_private: false });
             last.into_iter().for_each(|last| self.arrow(last, commit, Why::Order));
             commit
         });
@@ -316,8 +319,10 @@ impl Graph {
                 self.after(&everywhere, span.from, *point);
             }
         }
-        let clocks: BTreeMap<_, _> =
-            by_primary.iter().map(|(number, spans)| (*number, self.clock(spans.iter().copied()))).collect();
+        let clocks: BTreeMap<_, _> = by_primary
+            .iter()
+            .map(|(number, spans)| (*number, self.clock(spans.iter().copied().filter(|(_, span)| !span.is_private))))
+            .collect();
         for (number, spans) in by_primary {
             let starts = history.primaries.get(&number).copied();
             for (point, span) in spans {

@@ -23,16 +23,21 @@
 //!
 //! READ COMMITTED is held to what Postgres shows, which is a little more than Adya's PL-2: a statement sees one snapshot, snapshots do
 //! not go back within a transaction, and what a statement found under a lock the statements after it see too.
+//!
+//! A snapshot that follows a lock may hold commits that are not durable. Other transactions need to see them, and they need to last, only
+//! once its own transaction has committed. Histories with asynchronous commits are checked by [`History::check_losses`].
 
 mod anomaly;
 mod graph;
 mod lists;
+mod losses;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
 pub use anomaly::{Anomaly, Finding};
+pub use losses::Losses;
 
 /// The requests and results of a test's transactions. Times are numbers from one counter, drawn when something happens.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +58,8 @@ pub struct Transaction {
     /// had ended there by then. It may also see a commit that the log has confirmed to the replica and not yet to the primary.
     pub read_after: Option<(u64, u64)>,
     pub isolation: Isolation,
+    /// Whether it ran with `synchronous_commit = off`.
+    pub is_asynchronous: bool,
     pub statements: Vec<Statement>,
     /// When its commit was asked for, if ever.
     pub asked: Option<u64>,
@@ -123,13 +130,20 @@ impl Transaction {
     /// One that has just begun.
     pub fn begun(primary: u64, isolation: Isolation) -> Transaction {
         let (statements, outcome) = (Vec::new(), Outcome::Aborted);
-        Transaction { primary, read_after: None, isolation, statements, asked: None, outcome }
+        Transaction { primary, read_after: None, isolation, is_asynchronous: false, statements, asked: None, outcome }
     }
 
     /// Whether it has appended anything that it did not take back.
     fn has_written(&self) -> bool {
         let kept = self.statements.iter().filter(|statement| statement.undone_at.is_none());
         kept.flat_map(|statement| &statement.operations).any(|done| matches!(done, Operation::Append { .. }))
+    }
+
+    /// Whether the snapshot of a statement may have been taken after a lock. A statement that locks rows locks their table first.
+    fn may_read_undurable(&self, statement: usize) -> bool {
+        let taken_by = if self.isolation == Isolation::ReadCommitted { statement } else { 0 };
+        let mut operations = self.statements[..=taken_by].iter().flat_map(|statement| &statement.operations);
+        operations.any(|done| !matches!(done, Operation::Read { .. }))
     }
 
     /// Adds a statement that did this between two times.

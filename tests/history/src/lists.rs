@@ -11,7 +11,7 @@ pub(crate) struct Appended {
     /// Of the transaction.
     pub statement: usize,
     /// It was taken back.
-    undone: bool,
+    pub undone: bool,
 }
 
 /// A read of a key.
@@ -46,7 +46,7 @@ impl Lists {
         lists.read(history, findings);
         lists.conclude(history);
         lists.check_reads(history, findings);
-        lists.order(findings);
+        lists.order(history, findings);
         lists
     }
 
@@ -105,15 +105,29 @@ impl Lists {
 
     /// Whether what the read shows was there for others too. What is found under a lock may not be durable yet; then the
     /// reader does not become so either.
-    fn is_solid(&self, read: &Read) -> bool {
-        read.of_snapshot || self.committed[read.transaction]
+    fn is_solid(&self, history: &History, read: &Read) -> bool {
+        self.committed[read.transaction] || read.of_snapshot && !self.may_show_lost_commit(history, read)
+    }
+
+    /// Whether a snapshot after a lock shows a commit of its primary that was asked for, and is not known to have lasted.
+    fn may_show_lost_commit(&self, history: &History, read: &Read) -> bool {
+        let reader = &history.transactions[read.transaction];
+        let ended = reader.statements[read.statement].ended;
+        let is_open = |append: Appended| {
+            let writer = &history.transactions[append.transaction];
+            !self.committed[append.transaction]
+                && writer.primary == reader.primary
+                && writer.asked.is_some_and(|asked| asked < ended)
+        };
+        reader.may_read_undurable(read.statement)
+            && read.base.iter().filter_map(|value| self.appended(read.key, *value)).any(is_open)
     }
 
     /// Infers that a transaction has committed if its appends were read.
     fn conclude(&mut self, history: &History) {
         loop {
             let mut seen = BTreeSet::new();
-            for read in self.reads.iter().filter(|read| self.is_solid(read)) {
+            for read in self.reads.iter().filter(|read| self.is_solid(history, read)) {
                 let appends = read.base.iter().filter_map(|value| self.appended.get(&(read.key, *value)));
                 seen.extend(appends.map(|append| append.transaction).filter(|one| !self.committed[*one]));
             }
@@ -169,10 +183,10 @@ impl Lists {
     }
 
     /// Every list that was read must be the beginning of the longest.
-    fn order(&mut self, findings: &mut Vec<Finding>) {
+    fn order(&mut self, history: &History, findings: &mut Vec<Finding>) {
         let mut longest = BTreeMap::<u64, (Vec<u64>, usize)>::new();
         let mut shown = Vec::new();
-        for read in self.reads.iter().filter(|read| self.is_solid(read)) {
+        for read in self.reads.iter().filter(|read| self.is_solid(history, read)) {
             let mut list = read.base.clone();
             let kept = |value: &&u64| self.appended(read.key, **value).is_some_and(|append| !append.undone);
             if self.committed[read.transaction] && read.own.iter().filter(kept).count() == read.own.len() {
@@ -209,7 +223,8 @@ pub(crate) fn finding(
     Finding { anomaly, transactions: transactions.into_iter().collect(), text: text.into() }
 }
 
-fn appends(history: &History) -> HashMap<(u64, u64), Appended> {
+/// The origins of all values, by key and value.
+pub(crate) fn appends(history: &History) -> HashMap<(u64, u64), Appended> {
     let mut appended = HashMap::new();
     for (transaction, one) in history.transactions.iter().enumerate() {
         for (place, statement) in one.statements.iter().enumerate() {

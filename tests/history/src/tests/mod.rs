@@ -10,7 +10,7 @@ use crate::{History, Isolation, Operation, Outcome, Transaction};
 /// Reads a history from events in the order of time: `A rr` or `A rc` begins, `A x+1` appends, `A x=1,2` reads, `A x!1,2` reads the newest
 /// under a lock, `A xy=1;2` reads two keys in one statement, `A commit`, `A abort`, `A lost` (outcome unknown), `A undo 0` takes back what
 /// came from that statement on. `A@2 rr` begins on another primary, `primary 2` starts that.
-/// `A after 1` waits for the position of primary 1.
+/// `A after 1` waits for the position of primary 1, and `A async` makes its commit asynchronous.
 fn parse(text: &str) -> History {
     let (mut history, mut names, mut now) = (History::default(), BTreeMap::<&str, usize>::new(), 0);
     for event in text.lines().flat_map(|line| line.split('|')).map(str::trim).filter(|event| !event.is_empty()) {
@@ -40,6 +40,7 @@ fn parse(text: &str) -> History {
                 transaction.asked = Some(now);
                 transaction.outcome = Outcome::Committed(now + 5);
             }
+            "async" => transaction.is_asynchronous = true,
             "abort" => transaction.outcome = Outcome::Aborted,
             "lost" => {
                 transaction.asked = Some(now);
@@ -202,4 +203,42 @@ fn write_skew_is_an_anomaly_between_serializable_transactions_only() {
     check(&[], &beside("rr"));
     check(&[WriteSkew], &beside("ser"));
     check(&[], "A ser | A x= | B ser | B x+1 | B commit | A x= | A commit | C rr | C x=1 | C commit");
+}
+
+#[test]
+fn only_a_snapshot_after_a_lock_may_be_ahead_until_its_commit() {
+    let late = |reader: &str| format!("A rc | A xy+1;1 | A lost | B rc | {reader} | C rc | C y= | D rc | D xy=1;1");
+    check(&[], &late("B x!1 | B y=1"));
+    check(&[StaleRead], &late("B y=1"));
+    check(&[StaleRead], &late("B x!1 | B y=1 | B commit"));
+    let lost = |reader: &str| format!("A rc | A x+1 | A lost | B rc | {reader} | primary 2 | C@2 rc | C x=");
+    check(&[], &lost("B x!1 | B x=1 | B lost"));
+    check(&[StaleRead], &lost("B x=1"));
+    check(&[StaleRead], &lost("B x!1 | B x=1 | B commit"));
+}
+
+#[test]
+fn a_failover_loses_only_whole_commits_on_which_nothing_depends() {
+    // The rest of a history in which A appends to x and y, the keys that keep their value 1, and the anomaly.
+    let cases = [
+        ("A async | A commit | B rr | B xy=1;1 | B commit", "", None),
+        ("A async | A commit | B rc | B async | B x!1 | B z+1 | B commit", "", None),
+        ("A async | A commit | B rc | B async | B x!1 | B z+1 | B commit", "xy", None),
+        ("A lost | B rc | B x!1 | B y=1 | B lost", "", None),
+        ("A commit", "", Some(LostAppend)),
+        ("A async | A commit", "x", Some(PartialCommit)),
+        ("A async | A commit | B rc | B x=1 | B z+1 | B lost", "z", Some(LostDependency)),
+        ("A async | A commit | B rc | B x!1 | B commit", "", Some(LostDependency)),
+        ("A async | A commit | B@9 rc | B x=1", "", Some(LostDependency)),
+        ("A lost | B rc | B x=1", "", Some(LostDependency)),
+        ("A lost | B rc | B async | B x!1 | B commit", "", Some(LostDependency)),
+        // Readers of a lost commit are isolated, too.
+        ("A lost | B rc | B x!1 | B xy=1; | B y=1", "", Some(ReadSkew)),
+    ];
+    for (rest, kept, expected) in cases {
+        let last = kept.chars().map(|key| (key as u64, vec![1])).collect();
+        let findings = parse(&format!("primary 1 | A rc | A xy+1;1 | {rest}")).check_losses(&last).findings;
+        let found: Vec<_> = findings.iter().map(|finding| finding.anomaly).collect();
+        assert_eq!(found, Vec::from_iter(expected), "{rest}: {findings:#?}");
+    }
 }
