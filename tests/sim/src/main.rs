@@ -7,8 +7,11 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::Mixture;
+use alluvium_sim::{Histories, Mixture};
 use clap::Parser;
+
+/// So many seeds of `--histories` must meet every situation that they count.
+const COVERING_SEEDS: u64 = 30;
 
 /// Simulates whole clusters under faults, one run for each seed.
 #[derive(Parser)]
@@ -54,6 +57,10 @@ struct Arguments {
     #[arg(conflicts_with_all = ["outage", "failover", "zones", "restore"], value_parser = clap::value_parser!(u64).range(28..))]
     ageing: Option<u64>,
 
+    /// Every seed runs hot rows, asynchronous commits and all isolation levels through failovers, and checks their history.
+    #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing"])]
+    histories: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -81,7 +88,7 @@ fn main() -> ExitCode {
 
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
-    let Arguments { outage, zones, branch_computes, restore, ageing, .. } = *arguments;
+    let Arguments { outage, zones, branch_computes, restore, ageing, histories, .. } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -95,6 +102,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         true => format!("{:?}", alluvium_sim::away_for_an_hour(seed)),
         false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
+        false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -122,6 +130,7 @@ impl Running {
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
             .args(arguments.zones.then_some("--zones"))
+            .args(arguments.histories.then_some("--histories"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -217,6 +226,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
         Arguments { restore: true, .. } => &of_restores,
         Arguments { ageing: Some(_), .. } => &of_ageing,
+        Arguments { histories: true, .. } => Histories::SITUATIONS,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];
@@ -252,7 +262,11 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         });
         pause();
     }
+    let lacks_situation = arguments.histories && arguments.seeds >= COVERING_SEEDS && totals.contains(&0);
+    if lacks_situation {
+        eprintln!("a situation has occurred in no seed");
+    }
     let told: Vec<_> = names.iter().zip(totals).map(|(name, total)| format!("{total} {name}")).collect();
     println!("{done} seeds: {}; failed: {failed:?}", told.join(", "));
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failed.is_empty() && !lacks_situation { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

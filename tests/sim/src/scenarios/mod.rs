@@ -1,6 +1,7 @@
 //! Scenarios that run beside the random faults of ordinary seeds.
 
 pub(crate) mod ageing;
+pub(crate) mod histories;
 pub(crate) mod latency;
 pub(crate) mod outage;
 pub(crate) mod pauses;

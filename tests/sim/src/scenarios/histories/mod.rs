@@ -1,0 +1,302 @@
+//! Checker E over hot rows, asynchronous commits and all isolation levels, on primaries that fail over and on their standbys.
+//!
+//! The computes are the real ones. The log and the page server are those of `alluvium_compute::testing`, so that a seed's time goes
+//! to transactions. The log is far enough away for a row to take several commits in one round trip.
+
+mod link;
+mod session;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use alluvium_base::store::{Store, TransactionOptions};
+use alluvium_compute::testing::{MemoryLog, ReplayPages};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_history::{History, Outcome};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{Lsn, TreeId};
+use link::Link;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::options::Options;
+use crate::pages::process::Process;
+use crate::random::Random;
+use crate::simulation::{self, RECOVERY_MS, Sim};
+use crate::threads::{block_on, spawn};
+use crate::world::{MAIN, World};
+
+const FAILOVERS: u64 = 3;
+/// The sessions of a primary. The first one only reads, as does the one session of a standby.
+const SESSIONS: u32 = 6;
+
+/// The situations that a seed has met.
+#[derive(Debug, Default)]
+pub struct Histories {
+    /// A checksum of the whole history.
+    pub trace: u32,
+    /// Acknowledged transactions with appends at this level.
+    pub read_committed: u64,
+    /// The same.
+    pub repeatable_read: u64,
+    /// The same.
+    pub serializable: u64,
+    /// Transactions that were refused for a dangerous structure.
+    pub dangerous_structures: u64,
+    /// Reads at a snapshot that showed a commit which other transactions could not see yet.
+    pub undurable_reads: u64,
+    /// Commits behind at least two undurable ones, of which each had read the one before.
+    pub chained_commits: u64,
+    /// Commits without writes that waited for what they had read.
+    pub empty_commits_waited: u64,
+    /// Those that then got 08007.
+    pub empty_commits_failed: u64,
+    /// Lost commits that had been acknowledged.
+    pub lost_acknowledged: u64,
+    /// Other lost commits that had been read.
+    pub lost_unacknowledged: u64,
+    /// Transactions that read a lost commit.
+    pub readers_of_lost: u64,
+    /// Serializable transactions on a standby whose safe snapshot was older than its newest one.
+    pub older_safe_snapshots: u64,
+    /// Failovers to the standby. The others start a new process.
+    pub promotions: u64,
+}
+
+impl Histories {
+    /// The names of the counts.
+    pub const SITUATIONS: &[&str] = &[
+        "read_committed",
+        "repeatable_read",
+        "serializable",
+        "dangerous_structures",
+        "undurable_reads",
+        "chained_commits",
+        "empty_commits_waited",
+        "empty_commits_failed",
+        "lost_acknowledged",
+        "lost_unacknowledged",
+        "readers_of_lost",
+        "older_safe_snapshots",
+        "promotions",
+    ];
+}
+
+/// The state that all processes of a seed share.
+pub struct Run {
+    sim: Arc<Sim>,
+    log: Arc<MemoryLog>,
+    pages: ReplayPages,
+    /// Of one message to or from the log.
+    latency_ms: u64,
+    /// The lists' tree. Commits to the catalog's tree are never asynchronous.
+    tree: OnceLock<TreeId>,
+    /// Never held across a wait.
+    record: Mutex<Record>,
+}
+
+#[derive(Default)]
+struct Record {
+    history: History,
+    counts: Histories,
+    now: u64,
+    values: u64,
+    /// By value: the end of its commit, and the length of the chain of undurable commits that this ended.
+    applied: BTreeMap<u64, (Lsn, u64)>,
+}
+
+impl Run {
+    fn below(&self, bound: u64) -> u64 {
+        self.sim.random(|random| random.below(bound))
+    }
+
+    /// The next time of the history.
+    fn tick(&self) -> u64 {
+        let mut record = self.record.lock();
+        record.now += 1;
+        record.now
+    }
+
+    fn tree(&self) -> TreeId {
+        *self.tree.get().expect("the first primary has made it")
+    }
+}
+
+/// The ways in which a compute starts.
+enum Start {
+    Primary,
+    Standby,
+    Promotion(Arc<Node>),
+}
+
+/// A compute in one role.
+struct Node {
+    link: Arc<Link>,
+    compute: Arc<Compute>,
+    /// Its number in the history.
+    number: u64,
+    asynchronous_percent: u64,
+    is_stopping: AtomicBool,
+    sessions: Mutex<Vec<oneshot::Receiver<()>>>,
+}
+
+/// Starts a thread of a process, and gives its result.
+fn on_thread<T: Send + 'static>(link: &Link, body: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    let (reply, result) = oneshot::channel();
+    spawn(&link.process, "histories", move || drop(reply.send(body())));
+    result
+}
+
+impl Node {
+    async fn start(run: &Arc<Run>, start: Start) -> Arc<Node> {
+        let (number, sim) = (run.tick(), run.sim.clone());
+        let link = match &start {
+            Start::Promotion(standby) => standby.link.clone(),
+            _ => Arc::new(Link { run: run.clone(), process: Process::new(&sim, number), is_cut: false.into() }),
+        };
+        if !matches!(start, Start::Standby) {
+            run.record.lock().history.primaries.insert(number, number);
+        }
+        let config = ComputeConfig {
+            // A small cache has misses, and reaches the bound on undurable versions.
+            memory_bytes: [16, 64, 512, 512][run.below(4) as usize] * PAGE_SIZE_BYTES,
+            clock: WallClock::new(move || sim.now() * 1_000),
+            ..ComputeConfig::new(MAIN, 8 << 20)
+        };
+        let (log, pages) = (link.clone(), link.clone());
+        let started = on_thread(&link, move || match start {
+            Start::Primary => block_on(Compute::start(config, log, pages)),
+            Start::Standby => block_on(Compute::follow(config, log, pages)),
+            Start::Promotion(standby) => block_on(standby.compute.promote(config, log, pages)),
+        });
+        let compute = started.await.expect("the process runs").expect("its link works");
+        let asynchronous_percent = [0, 0, 70, 100][run.below(4) as usize];
+        Arc::new(Node {
+            link,
+            compute,
+            number,
+            asynchronous_percent,
+            is_stopping: false.into(),
+            sessions: Mutex::default(),
+        })
+    }
+
+    /// Runs `body` on a thread of the node's process.
+    async fn call<T: Send + 'static>(self: &Arc<Self>, body: impl FnOnce(&Node) -> T + Send + 'static) -> T {
+        let node = self.clone();
+        on_thread(&self.link, move || body(&node)).await.expect("the process runs")
+    }
+
+    fn create_tree(&self) -> TreeId {
+        let transaction = self.compute.begin(TransactionOptions::default(), Arc::default()).expect("no fault");
+        let tree = transaction.create_tree().expect("no fault");
+        let lsn = transaction.commit().expect("no fault").expect("a tree was made");
+        self.compute.block_until_durable(lsn).expect("no fault");
+        tree
+    }
+
+    fn start_sessions(self: &Arc<Self>, count: u32) {
+        for process in 1..=count {
+            let node = self.clone();
+            self.sessions.lock().push(on_thread(&self.link, move || session::serve(&node, process)));
+        }
+    }
+
+    async fn stop_sessions(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        let sessions = std::mem::take(&mut *self.sessions.lock());
+        for session in sessions {
+            session.await.expect("the process runs");
+        }
+    }
+
+    /// Lets a replaced primary go on, if it lives, until its sessions have learnt the outcomes of their commits.
+    async fn retire(&self) {
+        let Link { process, is_cut, .. } = &*self.link;
+        if process.is_alive() {
+            process.resume();
+            process.sim.sleep(80).await;
+            is_cut.store(false, Ordering::Relaxed);
+            self.stop_sessions().await;
+            process.end();
+        }
+    }
+}
+
+/// Runs one seed on this thread. Panics when a check fails.
+pub fn check_histories(seed: u64) -> Histories {
+    let limit = Duration::from_millis(RECOVERY_MS);
+    simulation::block_on(async { tokio::time::timeout(limit, simulate(seed)).await.expect("no session hangs") })
+}
+
+async fn simulate(seed: u64) -> Histories {
+    let sim = Sim::new(World::with(Options { thread_pause_ms: 1, ..Options::default() }, Random::new(seed)));
+    let (log, latency_ms) = (Arc::new(MemoryLog::default()), sim.random(|random| random.below(25)));
+    let pages = ReplayPages::new(log.clone());
+    let run = Arc::new(Run { sim, log, pages, latency_ms, tree: OnceLock::new(), record: Mutex::default() });
+    let mut primary = Node::start(&run, Start::Primary).await;
+    run.tree.set(primary.call(Node::create_tree).await).expect("it is set once");
+    primary.start_sessions(SESSIONS);
+    for _ in 0..FAILOVERS {
+        primary = fail_over(&run, &primary).await;
+    }
+    run.sim.sleep(200).await;
+    primary.stop_sessions().await;
+    primary.call(|node| block_on(node.compute.shutdown())).await.expect("no fault");
+    let reader = Node::start(&run, Start::Primary).await;
+    let last = reader.call(session::read_all).await;
+    let record = std::mem::take(&mut *run.record.lock());
+    check(record, &last, primary.number)
+}
+
+/// Runs a standby beside the primary for a while, and returns the next primary.
+async fn fail_over(run: &Arc<Run>, primary: &Node) -> Arc<Node> {
+    let standby = Node::start(run, Start::Standby).await;
+    standby.start_sessions(1);
+    run.sim.sleep(200 + run.below(400)).await;
+    match run.below(5) {
+        0 => primary.link.process.end(),
+        1 => primary.link.process.pause_until(u64::MAX),
+        2 | 3 => primary.link.is_cut.store(true, Ordering::Relaxed),
+        // The takeover is a mistake.
+        _ => {}
+    }
+    run.sim.sleep(run.below(100)).await;
+    // A standby that is not promoted follows the next primary.
+    let start = if run.below(3) == 0 {
+        Start::Primary
+    } else {
+        standby.stop_sessions().await;
+        run.record.lock().counts.promotions += 1;
+        Start::Promotion(standby)
+    };
+    let next = Node::start(run, start).await;
+    next.start_sessions(SESSIONS);
+    primary.retire().await;
+    next
+}
+
+/// `shut_down`: the primary that has ended in good order, and so may have lost nothing.
+fn check(record: Record, last: &BTreeMap<u64, Vec<u64>>, shut_down: u64) -> Histories {
+    let Record { history, mut counts, .. } = record;
+    let losses = history.check_losses(last);
+    if let Some(first) = losses.findings.first() {
+        for place in first.transactions.iter().take(8) {
+            eprintln!("transaction {place}: {:?}", history.transactions[*place]);
+        }
+        panic!("{first}, and {} more", losses.findings.len() - 1);
+    }
+    for lost in losses.commits.iter().map(|place| &history.transactions[*place]) {
+        assert_ne!(lost.primary, shut_down, "a clean shutdown has lost {lost:?}");
+        match lost.outcome {
+            Outcome::Committed(_) => counts.lost_acknowledged += 1,
+            _ => counts.lost_unacknowledged += 1,
+        }
+    }
+    assert!(last.values().any(|list| !list.is_empty()), "nothing was committed");
+    let trace = crc32fast::hash(format!("{history:?}").as_bytes());
+    Histories { trace, readers_of_lost: losses.readers.len() as u64, ..counts }
+}
