@@ -50,6 +50,7 @@ mod pages;
 mod sequencer;
 mod serializable;
 mod standby;
+mod sync;
 pub mod testing;
 pub mod threads;
 mod transaction;

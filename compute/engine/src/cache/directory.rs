@@ -4,10 +4,11 @@
 //! asked for and stay: 16 bytes for each page ever touched.
 
 use std::ptr;
-use std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use alluvium_storage::PageNo;
-use parking_lot::Mutex;
+
+use crate::sync::{AtomicPtr, AtomicU32, AtomicU64, Mutex};
 
 const LEVEL_BITS: u32 = 12;
 const LEVEL_SIZE: usize = 1 << LEVEL_BITS;
@@ -101,7 +102,7 @@ impl Drop for Directory {
             // SAFETY: not null, from `Box::into_raw`, and no reference to the directory is left.
             (!pointer.is_null()).then(|| unsafe { Box::from_raw(pointer) })
         };
-        for middle in self.root.iter_mut().filter_map(|pointer| take(*pointer.get_mut())) {
+        for middle in self.root.iter().filter_map(|pointer| take(pointer.load(Ordering::Relaxed))) {
             for leaf in middle.iter().map(|pointer| pointer.load(Ordering::Relaxed)).filter(|leaf| !leaf.is_null()) {
                 // SAFETY: as above.
                 drop(unsafe { Box::from_raw(leaf) });

@@ -23,6 +23,8 @@ pub(crate) mod earlier_changes;
 mod error;
 mod eviction;
 mod fetch;
+#[cfg(test)]
+mod loom_tests;
 mod lower;
 mod pool;
 mod reader;
@@ -49,7 +51,6 @@ pub(crate) use error::{CacheError, tree_error};
 pub(crate) use eviction::Eviction;
 use fetch::Flights;
 use lower::LowerTiers;
-use parking_lot::{Mutex, MutexGuard};
 pub(crate) use pool::Frame;
 use pool::{CURRENT, FramePool, PENDING};
 pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
@@ -61,6 +62,7 @@ use working_set::WorkingSet;
 use self::reclamation::Guard;
 use self::tiers::{MemoryScale, TierConfig};
 use crate::log::positions::Positions;
+use crate::sync::{Mutex, MutexGuard};
 use crate::transaction::snapshot::{Snapshot, Snapshots};
 
 /// See the module.

@@ -12,13 +12,13 @@
 //! ```
 
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
-use parking_lot::Mutex;
 
 use super::region::Region;
+use crate::sync::{AtomicU32, AtomicU64, Mutex};
 
 /// A frame's index; never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -321,6 +321,8 @@ impl FramePool {
     /// caller holds the sequencer, and the frame is protected by an epoch guard, a pin, or its only owner.
     #[inline]
     pub(super) unsafe fn page<'a>(&self, frame: Frame) -> &'a Page {
+        #[cfg(test)]
+        crate::sync::model::note_read(self.page_pointer(frame).as_ptr().cast_const());
         // SAFETY: zeroed memory is a valid page; the rest is the caller's promise.
         unsafe { self.page_pointer(frame).as_ref() }
     }
@@ -333,6 +335,8 @@ impl FramePool {
     #[inline]
     #[allow(clippy::mut_from_ref)]
     pub(super) unsafe fn page_mut<'a>(&self, frame: Frame) -> &'a mut Page {
+        #[cfg(test)]
+        crate::sync::model::note_write(self.page_pointer(frame).as_ptr().cast_const());
         // SAFETY: as above.
         unsafe { self.page_pointer(frame).as_mut() }
     }

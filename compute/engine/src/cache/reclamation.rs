@@ -5,8 +5,10 @@
 
 use std::sync::LazyLock;
 
-pub(crate) use crossbeam_epoch::Guard;
 use crossbeam_epoch::{Collector, LocalHandle};
+
+pub(crate) use crate::sync::Guard;
+use crate::sync::pin_with;
 
 static COLLECTOR: LazyLock<Collector> = LazyLock::new(Collector::new);
 
@@ -18,7 +20,7 @@ thread_local! {
 #[inline]
 pub(crate) fn pin() -> Guard {
     // The handle is gone while the thread's destructors run.
-    HANDLE.try_with(LocalHandle::pin).unwrap_or_else(|_| COLLECTOR.register().pin())
+    pin_with(|| HANDLE.try_with(LocalHandle::pin).unwrap_or_else(|_| COLLECTOR.register().pin()))
 }
 
 /// Whether this thread holds a guard.

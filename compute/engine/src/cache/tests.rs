@@ -16,10 +16,10 @@ use crate::log::positions::Positions;
 use crate::testing::{MemoryLog, ReplayPages};
 use crate::transaction::snapshot::Snapshots;
 
-const PAGE: PageNo = PageNo(5);
+pub(super) const PAGE: PageNo = PageNo(5);
 
 /// A cache opened at LSN 100, nothing fetched from anywhere.
-fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
+pub(super) fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     let positions = Arc::new(Positions::new(Lsn(100)));
     let config = CacheConfig {
         branch: BranchId(1),
@@ -32,7 +32,7 @@ fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     Arc::new(PageCache::new(config, grant, positions, Arc::new(Snapshots::default())))
 }
 
-fn runtime() -> Runtime {
+pub(super) fn runtime() -> Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().expect("a runtime")
 }
 
@@ -47,7 +47,7 @@ fn fetched(cache: &PageCache, lsn: u64, at: u64) -> Result<(), CacheError> {
 }
 
 /// Pretends that a batch ending at `lsn` changed the page; then that its group is durable.
-fn changed(cache: &PageCache, lsn: u64) {
+pub(super) fn changed(cache: &PageCache, lsn: u64) {
     let guard = reclamation::pin();
     let (mut changes, mut replaced) = (Vec::new(), Vec::new());
     // SAFETY: the test is alone.

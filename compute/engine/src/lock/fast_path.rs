@@ -6,9 +6,9 @@
 //!
 //! The module depends on nothing but a mutex and an atomic, so that a model checker can run it.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
+use crate::sync::{AtomicU32, Mutex};
 
 /// Locks in one slot. Further ones go to the lock table.
 pub(super) const SLOT_LOCKS: usize = 64;
@@ -74,5 +74,45 @@ impl<L: Copy> FastPath<L> {
     /// All locks, each with its table.
     pub(super) fn locks(&self) -> Vec<(u64, L)> {
         self.slots.iter().flat_map(|slot| slot.0.lock().clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ptr;
+    use std::sync::Arc;
+
+    use super::FastPath;
+    use crate::sync::model::{check, note_read, note_write, race};
+
+    const TABLE: u64 = 7;
+
+    /// Changes the table, unless there are weak holders to wait for. Returns their number.
+    fn strong(path: &FastPath<()>) -> usize {
+        let holders = path.close(TABLE).len();
+        if holders == 0 {
+            note_write(ptr::from_ref(path));
+            path.reopen(TABLE);
+        }
+        holders
+    }
+
+    /// Reads the table if the lock is granted, and returns whether its release found it in the slot.
+    fn weak(path: &FastPath<()>) -> Option<bool> {
+        path.acquire(1, TABLE, ()).then(|| {
+            note_read(ptr::from_ref(path));
+            let mut is_found = false;
+            path.release(1, TABLE, |()| {
+                is_found = true;
+                true
+            });
+            is_found
+        })
+    }
+
+    #[test]
+    fn loom_finds_no_weak_lock_beside_a_strong_one() {
+        let results = check(4, || race(&Arc::new(FastPath::<()>::new(2, 1)), strong, weak));
+        assert_eq!(results, [(0, None), (0, Some(true)), (1, Some(false))]);
     }
 }

@@ -1,9 +1,11 @@
 //! The log positions that one compute's parts share.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
+
+use crate::sync::AtomicU64;
 
 /// Invariant: durable ≤ shipped ≤ sealed ≤ applied; none ever falls. Durable and shipped are group boundaries, the
 /// others are batch boundaries.

@@ -7,11 +7,13 @@
 //! cache line of another one. Slots are added when all are taken, and never removed.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
+
+use crate::sync::AtomicU64;
 
 /// Slots of the first segment. Each further one has twice as many as the one before.
 const FIRST_SLOTS: usize = 64;
@@ -103,6 +105,22 @@ impl Drop for Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sync::model::{check, race};
+
+    #[test]
+    fn loom_gives_two_registrations_two_slots() {
+        let results = check(3, || {
+            LAST_SLOT.set(0);
+            let snapshots = Arc::new(Snapshots::default());
+            let twice = |snapshots: &Snapshots| {
+                drop(snapshots.register(Lsn(3)));
+                snapshots.register(Lsn(1))
+            };
+            let _held = race(&snapshots, twice, |snapshots| snapshots.register(Lsn(2)));
+            snapshots.active()
+        });
+        assert_eq!(results, [[Lsn(1), Lsn(2)]]);
+    }
 
     #[test]
     fn concurrent_registrations_get_slots_of_their_own_which_are_reused() {

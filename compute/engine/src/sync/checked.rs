@@ -1,0 +1,156 @@
+//! Atomics and a mutex that act on their shadows in loom during a race.
+//!
+//! Unlike loom's own types, they are cheap to make, valid in zeroed memory, and usable before and after the race.
+
+use std::marker::PhantomData;
+use std::ops::{Add, BitOr, Deref, DerefMut, Sub};
+use std::ptr;
+use std::sync::atomic::Ordering::{self, Relaxed};
+
+use super::model;
+
+pub(crate) type AtomicU32 = Atomic<u32>;
+pub(crate) type AtomicU64 = Atomic<u64>;
+pub(crate) type AtomicPtr<T> = Atomic<*mut T>;
+
+/// A value of an [`Atomic`].
+pub(crate) trait Word: Copy {
+    fn encode(self) -> u64;
+    fn decode(bits: u64) -> Self;
+}
+
+impl Word for u64 {
+    fn encode(self) -> u64 {
+        self
+    }
+
+    fn decode(bits: u64) -> Self {
+        bits
+    }
+}
+
+impl Word for u32 {
+    fn encode(self) -> u64 {
+        self.into()
+    }
+
+    fn decode(bits: u64) -> Self {
+        bits as u32
+    }
+}
+
+impl<T> Word for *mut T {
+    fn encode(self) -> u64 {
+        self.expose_provenance() as u64
+    }
+
+    fn decode(bits: u64) -> Self {
+        ptr::with_exposed_provenance_mut(bits as usize)
+    }
+}
+
+/// An atomic, which always holds the value that was written last.
+#[derive(Debug, Default)]
+pub(crate) struct Atomic<T>(std::sync::atomic::AtomicU64, PhantomData<fn() -> T>);
+
+impl<T: Word> Atomic<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self(value.encode().into(), PhantomData)
+    }
+
+    /// The shadow and the value before the race. A shadow begins at zero, so it holds values XOR that one.
+    fn shadow(&self) -> Option<(&'static loom::sync::atomic::AtomicU64, u64)> {
+        Some(model::current()?.atomics.of(ptr::from_ref(self), self.0.load(Relaxed)))
+    }
+
+    pub(crate) fn load(&self, order: Ordering) -> T {
+        T::decode(match self.shadow() {
+            Some((shadow, initial)) => shadow.load(order) ^ initial,
+            None => self.0.load(order),
+        })
+    }
+
+    pub(crate) fn store(&self, value: T, order: Ordering) {
+        if let Some((shadow, initial)) = self.shadow() {
+            shadow.store(value.encode() ^ initial, order);
+        }
+        self.0.store(value.encode(), order);
+    }
+
+    pub(crate) fn compare_exchange(&self, old: T, new: T, success: Ordering, failure: Ordering) -> Result<T, T> {
+        let Some((shadow, initial)) = self.shadow() else {
+            return self
+                .0
+                .compare_exchange(old.encode(), new.encode(), success, failure)
+                .map(|_| old)
+                .map_err(T::decode);
+        };
+        let exchanged = shadow.compare_exchange(old.encode() ^ initial, new.encode() ^ initial, success, failure);
+        exchanged.map_err(|found| T::decode(found ^ initial))?;
+        self.0.store(new.encode(), Relaxed);
+        Ok(old)
+    }
+
+    fn update(&self, order: Ordering, change: impl Fn(T) -> T) -> T {
+        let mut old = T::decode(self.0.load(Relaxed));
+        while let Err(found) = self.compare_exchange(old, change(old), order, Relaxed) {
+            old = found;
+        }
+        old
+    }
+}
+
+/// An overflow panics.
+impl<T: Word + Ord + Add<Output = T> + Sub<Output = T> + BitOr<Output = T>> Atomic<T> {
+    pub(crate) fn fetch_add(&self, value: T, order: Ordering) -> T {
+        self.update(order, |old| old + value)
+    }
+
+    pub(crate) fn fetch_sub(&self, value: T, order: Ordering) -> T {
+        self.update(order, |old| old - value)
+    }
+
+    pub(crate) fn fetch_or(&self, value: T, order: Ordering) -> T {
+        self.update(order, |old| old | value)
+    }
+
+    pub(crate) fn fetch_max(&self, value: T, order: Ordering) -> T {
+        self.update(order, |old| old.max(value))
+    }
+}
+
+/// A mutex. Its shadow is taken first and released last, so that only loom blocks a thread of a race.
+#[derive(Default)]
+pub(crate) struct Mutex<T>(parking_lot::Mutex<T>);
+
+/// The guard of a [`Mutex`].
+pub(crate) struct MutexGuard<'a, T> {
+    data: parking_lot::MutexGuard<'a, T>,
+    _shadow: Option<loom::sync::MutexGuard<'static, ()>>,
+}
+
+impl<T> Mutex<T> {
+    pub(crate) fn new(data: T) -> Self {
+        Self(parking_lot::Mutex::new(data))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        let shadow = model::current().map(|model| model.mutexes.of(ptr::from_ref(self), 0).0);
+        let shadow = shadow.map(|shadow| shadow.lock().expect("a panic ends the model"));
+        MutexGuard { data: self.0.lock(), _shadow: shadow }
+    }
+}
+
+impl<T> Deref for MutexGuard<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.data
+    }
+}
+
+impl<T> DerefMut for MutexGuard<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.data
+    }
+}

@@ -1,0 +1,31 @@
+//! The primitives of code that is checked by loom.
+//!
+//! In the program they are the usual ones. In this crate's unit tests they are wrappers, which act on loom's primitives during a model and on
+//! the usual ones otherwise. So the models run the real source in the ordinary test build.
+
+#[cfg(test)]
+mod checked;
+#[cfg(test)]
+mod epochs;
+#[cfg(test)]
+pub(crate) mod model;
+
+#[cfg(not(test))]
+pub(crate) use {
+    crossbeam_epoch::Guard,
+    parking_lot::{Mutex, MutexGuard},
+    std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64},
+};
+
+#[cfg(test)]
+pub(crate) use self::{
+    checked::{AtomicPtr, AtomicU32, AtomicU64, Mutex, MutexGuard},
+    epochs::{Guard, pin_with},
+};
+
+/// The epoch guard that `pin` gives. A model has its own.
+#[cfg(not(test))]
+#[inline(always)]
+pub(crate) fn pin_with(pin: impl FnOnce() -> Guard) -> Guard {
+    pin()
+}
