@@ -69,8 +69,9 @@ impl Snapshots {
 
     /// The LSNs in use, ascending, each once.
     pub(crate) fn active(&self) -> Vec<Lsn> {
-        let slots = self.segments.iter().map_while(OnceLock::get).flat_map(|segment| segment.iter());
-        let all = slots.map(|slot| slot.load(Ordering::Acquire));
+        let slots = || self.segments.iter().map_while(OnceLock::get).flat_map(|segment| segment.iter());
+        // A transaction retains an LSN in a second slot, and then advances its first. One pass could miss it in both.
+        let all = slots().chain(slots()).map(|slot| slot.load(Ordering::Acquire));
         let mut lsns: Vec<Lsn> = all.filter(|lsn| *lsn != UNUSED).map(Lsn).collect();
         lsns.sort_unstable();
         lsns.dedup();
@@ -120,6 +121,24 @@ mod tests {
             snapshots.active()
         });
         assert_eq!(results, [[Lsn(1), Lsn(2)]]);
+    }
+
+    #[test]
+    fn loom_finds_an_lsn_that_moves_to_an_earlier_slot() {
+        let results = check(2, || {
+            LAST_SLOT.set(0);
+            let snapshots = Arc::new(Snapshots::default());
+            let (other, own) = (snapshots.register(Lsn(1)), snapshots.register(Lsn(5)));
+            drop(other);
+            LAST_SLOT.set(0);
+            let retain = |snapshots: &Snapshots| {
+                let retained = snapshots.register(Lsn(5));
+                own.set(Lsn(9));
+                retained
+            };
+            race(&snapshots, retain, Snapshots::active).1.first().copied()
+        });
+        assert_eq!(results, [Some(Lsn(5))]);
     }
 
     #[test]
