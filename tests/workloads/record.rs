@@ -41,6 +41,14 @@ fn run(session: &mut Session, script: &str, data: Option<&str>) -> Result<Vec<St
 }
 
 fn run_script(session: &mut Session, script: &str, data: Option<&str>) -> Result<Vec<String>> {
+    let lines = run_without_waiting(session, script, data)?;
+    if let Some(lsn) = session.take_commit_lsn() {
+        session.context().server.store.block_until_durable(lsn)?;
+    }
+    Ok(lines)
+}
+
+fn run_without_waiting(session: &mut Session, script: &str, data: Option<&str>) -> Result<Vec<String>> {
     let mut lines = Lines::default();
     for statement in session.parse_script(script)? {
         session.run_statement(statement)?;
@@ -65,9 +73,6 @@ fn run_script(session: &mut Session, script: &str, data: Option<&str>) -> Result
         session.close_simple();
     }
     session.end_statement_group()?;
-    if let Some(lsn) = session.take_commit_lsn() {
-        session.context().server.store.block_until_durable(lsn)?;
-    }
     Ok(lines.0)
 }
 
@@ -347,11 +352,16 @@ fn a_failover_loses_asynchronous_commits_only_as_a_whole() {
     must(&mut writer, update);
     must(&mut writer, "SET synchronous_commit = off");
     log.hold(true);
+    // On a slow machine the tail reaches its bound in time, and the later commits would have to wait.
+    let mut acknowledged = 0;
     for _ in 0..5 {
-        must(&mut writer, update);
+        run_without_waiting(&mut writer, update, None).expect("it commits");
+        acknowledged += u32::from(writer.take_commit_lsn().is_none());
     }
-    assert_eq!(must(&mut writer, query), ["6"]);
-    assert_eq!(must(&mut reader, query), ["6"]);
+    assert!(acknowledged > 0);
+    for session in [&mut writer, &mut reader] {
+        assert_eq!(must(session, query), [(1 + acknowledged).to_string()]);
+    }
     let next = start();
     log.hold(false);
     let kept = must(&mut connect(&open(next)), query);

@@ -15,6 +15,7 @@ use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::CoreConfig;
 use crate::disk::Disk;
 use crate::disk::simulated::SimulatedDisk;
+use crate::node::shared::{Running, SharedNode};
 use crate::node::{Node, NodeConfig};
 use crate::segment::{BranchCursor, Spare, StoreError, file_name, parse_file_name};
 use crate::state_machine::Outcome;
@@ -324,6 +325,24 @@ fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
     disk.restart(9);
     client.sent.push((client.end, 10, client.epoch.0));
     client.check(&open(&disk).expect("open after the fault"));
+}
+
+#[test]
+fn a_failed_fsync_on_a_clients_thread_is_not_tried_again() {
+    let disk = SimulatedDisk::new();
+    let mut node = open(&disk).expect("open");
+    let mut client = Client::default();
+    client.run(&mut node, &mut Random(2), 5).expect("no fault");
+    let bytes = content(client.end, 10, client.epoch.0);
+    let command = Command::Append { branch: BRANCH, epoch: client.epoch, start_lsn: client.end, bytes };
+    let shared = SharedNode::default();
+    *shared.0.lock() = Some(Box::new(Running { node, transport: Box::new(NoPeers), failure: None }));
+    disk.fail_next_sync();
+    assert_eq!(shared.append(&command), None);
+    let operations = disk.operations();
+    assert_eq!((shared.append(&command), disk.operations()), (None, operations));
+    let running = shared.0.lock().take().expect("the node is left for the log's thread");
+    assert!(matches!(running.failure, Some(StoreError::Io { .. })));
 }
 
 /// A node that cannot make room, and does not say why, would keep its vote and its lead, and take nothing.

@@ -6,10 +6,11 @@ use std::time::Duration;
 use alluvium_base::error::SqlState;
 use alluvium_base::store::{Store, TableLockMode, WaitPolicy};
 use alluvium_base::testing::Sequential;
-use alluvium_logstore::client::LogClient;
-use alluvium_storage::{BranchId, Lsn, TreeId};
+use alluvium_logstore::client::LogError;
+use alluvium_storage::{BranchId, Epoch, Lsn, TreeId};
 
 use super::{World, put, text};
+use crate::testing::Fault;
 
 /// A counter at 0, and a log that does not answer.
 fn counter(cache_pages: usize) -> (World, TreeId) {
@@ -64,7 +65,10 @@ fn a_hot_row_takes_many_commits_in_one_round_trip() {
 #[test]
 fn a_reader_of_a_lost_commit_does_not_commit() {
     let (world, tree) = counter(256);
-    world.runtime.block_on(world.log.acquire_epoch(BranchId(1))).expect("another primary");
+    // A real change of the epoch could be noticed before the commit.
+    let fenced =
+        LogError::Fenced { branch: BranchId(1), epoch: Epoch(1), current: Epoch(2), end_lsn: world.log.end_lsn() };
+    world.log.fail_next([Fault::Refused(fenced)]);
     increment(&locking(&world, tree), tree);
     let holder = locking(&world, tree);
     assert_eq!(read(&holder, tree), 1);
