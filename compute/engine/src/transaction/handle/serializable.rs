@@ -58,6 +58,8 @@ impl EngineTransaction {
             let _wait = waiting(Wait::Lock);
             blocking(|| threads::sleep(INTERRUPT_POLL));
             self.shared.interrupt.check()?;
+            // The next safe snapshot may follow a commit that will never be durable.
+            self.engine.shipper.failure().map_or(Ok(()), Err)?;
             snapshot = self.safe_snapshot()?;
         }
         self.engine.block_durable(snapshot)?;

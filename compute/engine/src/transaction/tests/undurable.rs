@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use alluvium_base::error::SqlState;
-use alluvium_base::store::{Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{IsolationLevel, Store, TableLockMode, WaitPolicy};
 use alluvium_base::testing::Sequential;
 use alluvium_logstore::client::LogError;
 use alluvium_storage::{BranchId, Epoch, Lsn, TreeId};
@@ -146,4 +146,17 @@ fn the_asynchronous_tail_is_bounded() {
 
     let (world, _) = counter(256);
     assert!(!is_shown(&world, world.compute.catalog_tree(), "1"), "the catalog");
+}
+
+#[test]
+fn the_wait_for_a_safe_snapshot_ends_when_the_primary_is_fenced() {
+    let world = World::new(256);
+    let tree = world.tree();
+    let [open, writer, reader] = [IsolationLevel::Serializable; 3].map(|level| world.begin_at(level));
+    put(&open, tree, "a", "1");
+    put(&writer, tree, "b", "1");
+    world.commit(&writer).expect("commit");
+    world.compute.engine().shipper.fenced();
+    reader.set_read_only(true);
+    assert!(reader.take_safe_snapshot(Lsn::ZERO).is_err());
 }
