@@ -67,27 +67,50 @@ impl LockTable {
         name: LockName,
         modes: LockModes,
         suspension: &Suspension,
-    ) -> Result<Option<Acquired>> {
-        let Some(request) = suspension.take() else { return Ok(None) };
-        let request: Box<dyn Any> = request;
+    ) -> Option<Acquired> {
+        let request: Box<dyn Any> = suspension.take()?;
         let mut request = request.downcast::<Request>().expect("a session uses one store");
         let is_granted = *request.waiter.granted.lock();
-        if !is_granted || (request.name, request.waiter.owner) != (name, owner) {
+        // The statement has ignored the error, as read-ahead does, and may have had side effects since. So the request is withdrawn.
+        if !is_granted {
+            return None;
+        }
+        if (request.name, request.waiter.owner) != (name, owner) {
             suspension.put(request);
-            // A session is in one queue at most.
-            return if is_granted { Ok(None) } else { Err(SqlError::suspended()) };
+            return None;
         }
         // The statement may have released the lock while it was unwound.
         let held = self.shard(name).lock().get(&name).map_or(LockModes::NONE, |lock| lock.held_by(owner));
         let before = held.minus(request.waiter.modes);
         if modes == request.waiter.modes && held.contains(modes) {
             request.is_claimed = true;
-            return Ok(Some(if before == LockModes::NONE { Acquired::New } else { Acquired::Raised(before) }));
+            return Some(if before == LockModes::NONE { Acquired::New } else { Acquired::Raised(before) });
         }
         // Any other new mode ends the grant, or it would rest on a lock that the transaction does not own.
         if before.contains(modes) || name.is_row() && before.covers_row(modes) {
             suspension.put(request);
         }
-        Ok(None)
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::store::{TableLockMode, WaitPolicy};
+
+    use super::*;
+
+    #[test]
+    fn an_ignored_suspension_does_not_return_after_a_side_effect() {
+        let (locks, interrupt) = (LockTable::shared(), Interrupt::default());
+        let modes = LockModes::of(TableLockMode::AccessExclusive);
+        let lock =
+            |owner, table| locks.acquire(OwnerId(owner), LockName::table(table), modes, WaitPolicy::Block, &interrupt);
+        lock(1, 1).unwrap();
+        interrupt.suspension.allow(10);
+        assert!(lock(2, 1).unwrap_err().is_suspended());
+        interrupt.suspension.forbid();
+        assert_eq!(lock(2, 2).unwrap(), Acquired::New);
+        assert!(locks.waits.lock().is_empty());
     }
 }

@@ -331,7 +331,7 @@ impl LockTable {
         let suspension = &interrupt.suspension;
         let may_suspend = suspension.spend();
         if suspension.has_request()
-            && let Some(acquired) = self.claim(owner, name, modes, suspension)?
+            && let Some(acquired) = self.claim(owner, name, modes, suspension)
         {
             return Ok(acquired);
         }

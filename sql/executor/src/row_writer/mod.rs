@@ -532,7 +532,7 @@ impl RowWriter {
     ) -> Result<()> {
         check(new).or_else(|error| {
             // Triggers are given whole rows.
-            if self.triggers.is_some() {
+            if self.triggers.is_some() || error.is_suspended() {
                 return Err(error);
             }
             check(&self.whole_row(target, assignments, new, cx)?)?;
