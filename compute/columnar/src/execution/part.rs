@@ -298,7 +298,7 @@ impl PlannedPart for ColumnarPart {
     }
 
     fn is_ready(&self) -> bool {
-        self.reads.iter().all(|(table, columns)| self.engine.tables.has(table, columns))
+        self.reads.iter().all(|(table, columns)| table.tree.is_temporary() || self.engine.tables.has(table, columns))
     }
 
     fn outcome(&self) -> String {

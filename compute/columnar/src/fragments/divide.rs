@@ -87,7 +87,9 @@ fn reads_own_writes(plan: &Plan, statement: &Statement) -> Result<bool> {
     let mut found = Ok(false);
     plan.for_each_node(&mut |plan| {
         if let (Node::SeqScan { table, .. }, Ok(false)) = (&plan.node, &found) {
-            found = statement.written_keys(table.tree).map(|keys| keys.is_none_or(|keys| !keys.is_empty()));
+            found = statement
+                .written_keys(table.tree)
+                .map(|keys| table.tree.is_temporary() || keys.is_none_or(|keys| !keys.is_empty()));
         }
     });
     found

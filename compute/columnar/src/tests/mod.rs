@@ -119,6 +119,24 @@ fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
 }
 
 #[test]
+fn a_temporary_table_is_joined_by_columns_and_keeps_no_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
+    let session = &mut connect(&server);
+    run(session, &TABLES.replace("12000", "300"));
+    for change in [
+        "CREATE TEMP TABLE own AS TABLE of_kind",
+        "DELETE FROM own WHERE kind = 'kind 1'",
+        "BEGIN; UPDATE own SET name = 'other' WHERE kind = 'kind 2'",
+    ] {
+        run(session, change);
+        let explained = check(session, "SELECT name, sum(amount) FROM t JOIN own USING (kind) GROUP BY name");
+        assert!(explained.contains("own: 1 segments") && explained.contains("t: 1 segments"), "{explained}");
+    }
+    assert!(server.columnar_tables().iter().all(|table| table.name != "own"));
+}
+
+#[test]
 fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
     let directory = tempfile::tempdir().unwrap();
     let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));

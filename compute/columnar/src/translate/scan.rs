@@ -75,9 +75,6 @@ impl Columns<'_> {
 impl Translator<'_> {
     pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
-        if table.tree.is_temporary() {
-            return Err(refused("a temporary table has no columnar copy"));
-        }
         let mut columns = Columns { table, output, ids: Vec::new(), kept: 0 };
         let mut outputs = vec![Output::Left; output.columns.len() + usize::from(output.with_key)];
         // For each wanted column, those that are read for it.
@@ -102,8 +99,11 @@ impl Translator<'_> {
             Source::Nothing => {
                 let schema = columns.schema(|_, of| usual_form(of))?;
                 let filters = self.filters(filter.as_ref(), &schema)?;
-                // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
-                if !filters.is_empty() && filters.iter().all(is_by_rows) {
+                if table.tree.is_temporary() {
+                    // Each execution reads its rows, and then packs them.
+                    self.cost_by_rows += 2.0 * plan.total_cost;
+                } else if !filters.is_empty() && filters.iter().all(is_by_rows) {
+                    // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
                     self.cost_by_rows += plan.total_cost / 2.0;
                 }
                 let kept = Schema::new(&schema.fields()[..columns.kept]);

@@ -144,6 +144,12 @@ impl Tables {
         (context, waits): (&ExecContext, bool),
     ) -> Result<Arc<TableCopy>> {
         let statement = &context.statement;
+        // No LSN tells its versions apart, so its copy lasts for one execution.
+        if table.tree.is_temporary() {
+            let ascending: BTreeSet<ColumnId> = columns.iter().cloned().collect();
+            let layout = Layout::new(table, ascending.into_iter().collect(), &self.cache)?;
+            return TableCopy::read((statement, table), layout, self.limit_bytes).map(Arc::new);
+        }
         statement.note_read_of_copy(table.tree);
         let source = TableSource::new(table, context)?;
         let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
