@@ -40,6 +40,13 @@ pub enum StatementMode {
     WriteAtNewest,
 }
 
+impl StatementMode {
+    /// The mode of a writer that sees the newest rows of a tree. Every snapshot has those of a temporary one, without a wait for the log.
+    pub fn at_newest_of(tree: TreeId) -> Self {
+        if tree.is_temporary() { Self::Write } else { Self::WriteAtNewest }
+    }
+}
+
 /// The end of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOutcome {

@@ -205,6 +205,10 @@ impl Context {
     /// Locks a table that the plan does not list, and returns a catalog that is right for it from now on.
     pub(crate) fn lock_and_read_catalog(&self, table: Oid, mode: TableLockMode) -> Result<Arc<Catalog>> {
         let exec = self.exec();
+        // No other session can change it. On a replica the lock would hold up changes of the catalog until the next statement.
+        if alluvium_catalog::temporary::is_temporary_oid(table) {
+            return Ok(exec.catalog.clone());
+        }
         self.statement().lock_table(exec.catalog.lock_key(table), mode, WaitPolicy::Block)?;
         match exec.runner.as_ref().filter(|_| exec.store.catalog_version() > exec.catalog.version()) {
             None => Ok(exec.catalog.clone()),

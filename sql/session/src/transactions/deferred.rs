@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, OpenStatement, Statement};
+use alluvium_base::store::{KeyBatch, KeyRange, OpenStatement, Statement, StatementMode};
 use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
 use alluvium_executor::table::{Exclusion, IndexAccess, RunContext};
 use alluvium_executor::{DeletedKeys, TakenKey, Window};
@@ -117,7 +117,7 @@ impl Runner {
     /// 23505 or 23P01 for the first key that two rows conflict on. Answers with the keys of other constraints than `only`.
     fn check_unique(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
         let (mut others, mut open, mut statement) = (self.no_keys(), None, None::<OpenStatement>);
-        let mut exclusion = None;
+        let (mut exclusion, mut mode) = (None, StatementMode::Write);
         let transaction = &self.transaction;
         let mut window = Window::new(false);
         loop {
@@ -136,9 +136,13 @@ impl Runner {
                 others.push_unique(index, key)?;
                 continue;
             }
+            // Only permanent tables need the wait for the commits of others.
+            if mode == StatementMode::Write && !found.table.tree.is_temporary() {
+                (mode, statement) = (StatementMode::WriteAtNewest, None);
+            }
             let statement = match &statement {
                 Some(statement) => statement,
-                None => statement.insert(transaction.begin_statement_at_newest()?),
+                None => statement.insert(transaction.begin(mode)?),
             };
             let (work_mem_bytes, spill_space) = self.context.work_space();
             let context = RunContext {
@@ -232,7 +236,7 @@ impl Runner {
                 others.push(key)?;
             } else if let Some(key) = self.key_as_of_now(key)? {
                 self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, &mut None)?;
-                first = false;
+                first &= key.constraint.child().tree.is_temporary();
             }
         }
         Ok(others)

@@ -62,7 +62,7 @@ impl Runner {
                         None => next = Some(more),
                     }
                 }
-                first = false;
+                first &= key.constraint.child().tree.is_temporary();
             }
             match next {
                 Some(next) => taken = next,
@@ -105,7 +105,8 @@ impl Runner {
         let plan = self.locked_plan(&prepared, &values)?;
         // REPEATABLE READ would return to the snapshot of the transaction.
         let newest = newest || !transaction.options().isolation.is_by_statement();
-        let statement = transaction.begin(if newest { StatementMode::WriteAtNewest } else { StatementMode::Write })?;
+        let statement =
+            transaction.begin(if newest { StatementMode::at_newest_of(child.tree) } else { StatementMode::Write })?;
         // The search for rows that refer to a missing key can find only the transaction's own.
         if !key.missing {
             statement.record_reads();

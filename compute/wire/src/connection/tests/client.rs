@@ -20,7 +20,12 @@ pub const WAITING: &str = "waiting";
 
 /// A server with a table `t (id, n)` of the rows (1, 0) and (2, 0), and a client of it.
 pub async fn start() -> (Arc<Server>, Client, tempfile::TempDir) {
-    let (log, temporary) = (Arc::new(MemoryLog::default()), tempfile::tempdir().expect("a temporary directory"));
+    start_on(Arc::default()).await
+}
+
+/// [`start`] with a log that the test controls.
+pub async fn start_on(log: Arc<MemoryLog>) -> (Arc<Server>, Client, tempfile::TempDir) {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
     let pages = Arc::new(ReplayPages::new(log.clone()));
     let config = ComputeConfig { backpressure: BackpressureConfig::OFF, ..ComputeConfig::new(BranchId(1), 32 << 20) };
     let compute = Compute::start(config, log, pages).await.expect("it starts");

@@ -11,7 +11,7 @@ mod reservation;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, WaitPolicy};
+use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::key::KeyReader;
@@ -225,7 +225,7 @@ impl Exclusion {
         let mut awaited = Vec::new();
         loop {
             context.statement.interrupt().check()?;
-            let newest = context.statement.transaction().begin_statement_at_newest()?;
+            let newest = context.statement.transaction().begin(StatementMode::at_newest_of(context.table.tree))?;
             let found = find(&RunContext { statement: &newest, ..*context })?;
             newest.finish();
             let marks = found.iter().flat_map(&values).map(|values| self.index.removal_mark(values));
