@@ -48,6 +48,8 @@ pub struct CatalogManager {
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
     oids: OidAllocator,
+    /// Unused values for [`super::Sequence::state`]. Their high half is an OID.
+    sequence_states: Mutex<std::ops::Range<u64>>,
     sequences: Sequences,
     transactions: TransactionNumbers,
     index_builds: IndexBuilds,
@@ -171,6 +173,7 @@ impl CatalogManager {
             transactions: TransactionNumbers::default(),
             index_builds: IndexBuilds::default(),
             analyses: Analyses::default(),
+            sequence_states: Mutex::default(),
             temporary: TemporaryRegistry::default(),
             cached: ReadMostly::default(),
             reading_statistics: Mutex::default(),
@@ -307,6 +310,16 @@ impl CatalogManager {
             None => self.committed(POSTGRES_DATABASE_OID)?.counters(),
         };
         self.oids.allocate(&*self.store, counters)
+    }
+
+    /// A new [`super::Sequence::state`]. Test suites restart sequences so often that an OID for each would use them up.
+    pub fn allocate_sequence_state(&self) -> Result<u64> {
+        if let Some(state) = self.sequence_states.lock().next() {
+            return Ok(state);
+        }
+        let first = u64::from(self.allocate_oid()?) << Oid::BITS;
+        *self.sequence_states.lock() = first + 1..first + (1 << Oid::BITS);
+        Ok(first)
     }
 
     /// The state that the sessions share about their temporary objects.

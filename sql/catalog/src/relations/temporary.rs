@@ -25,7 +25,7 @@ pub enum OnCommit {
 pub struct TemporaryObjects {
     schema: String,
     used: AtomicBool,
-    /// Tables with an ON COMMIT clause. An entry may outlive its table: a session never uses an OID twice.
+    /// Tables with an ON COMMIT clause. An entry may outlive its table until the next commit, long before the OID is used again.
     on_commit: Mutex<Vec<(Oid, OnCommit)>>,
 }
 

@@ -123,7 +123,7 @@ struct Merged {
 }
 
 impl TemporaryCatalog {
-    /// An OID that no other object on this compute has, and that the session has not used before.
+    /// An OID that no other object on this compute has, and that none has had recently.
     pub fn allocate_oid(&mut self, registry: &TemporaryRegistry) -> Result<Oid> {
         self.lease.get_or_insert_with(|| Lease::new(&registry.blocks)).allocate()
     }
@@ -185,9 +185,14 @@ impl TemporaryCatalog {
             self.rollback_to(0);
         }
         self.undo = Vec::new();
-        if self.sequences.0.len() > 2 * self.rows.len() {
+        let grown = self.lease.as_mut().filter(|lease| lease.has_grown());
+        // A position must not outlive the lease of its key.
+        if grown.is_some() || self.sequences.0.len() > 2 * self.rows.len() {
             let live: BTreeSet<u64> = self.rows.values().filter_map(|row| row.sequence_state).collect();
             self.sequences.0.retain(|state, _| live.contains(state));
+        }
+        if let Some(lease) = grown {
+            lease.keep_only(self.rows.values().map(|row| &row.value[..]));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! OIDs of temporary objects.
 //!
-//! They have a range of their own, so a replica can allocate them. A session leases blocks of it until its end, so that no two objects
+//! They have a range of their own, so a replica can allocate them. A session leases blocks of it while it uses them, so that no two objects
 //! on a compute have the same OID, which locks and plans rely on. Blocks are leased in a cycle, and thus reused as late as possible.
 
 use std::collections::BTreeSet;
@@ -13,10 +13,12 @@ use parking_lot::Mutex;
 use crate::Oid;
 
 /// Permanent objects have lower OIDs. Those above are derived ones, such as the OIDs of array types.
-pub(crate) const TEMPORARY_OIDS: Range<Oid> = 0x1000_0000..0x2000_0000;
+pub(crate) const TEMPORARY_OIDS: Range<Oid> = 0x1E00_0000..0x2000_0000;
 /// OIDs leased at once.
-const BLOCK: Oid = 4096;
+const BLOCK: Oid = 256;
 const BLOCKS: u32 = (TEMPORARY_OIDS.end - TEMPORARY_OIDS.start) / BLOCK;
+/// The blocks that a session leases between two searches for unused ones, at least.
+const SPARE_BLOCKS: usize = 4;
 
 /// Whether an OID is that of a temporary schema, or of an object in it or a part of one.
 pub fn is_temporary_oid(oid: Oid) -> bool {
@@ -34,12 +36,14 @@ pub(super) struct Blocks {
 pub(super) struct Lease {
     all: Arc<Mutex<Blocks>>,
     own: Vec<u32>,
+    /// The number of blocks that the last search has left.
+    kept: usize,
     unused: Range<Oid>,
 }
 
 impl Lease {
     pub(super) fn new(all: &Arc<Mutex<Blocks>>) -> Self {
-        Self { all: all.clone(), own: Vec::new(), unused: 0..0 }
+        Self { all: all.clone(), own: Vec::new(), kept: 0, unused: 0..0 }
     }
 
     pub(super) fn allocate(&mut self) -> Result<Oid> {
@@ -50,7 +54,7 @@ impl Lease {
         let block =
             (all.next..BLOCKS).chain(0..all.next).find(|block| !all.leased.contains(block)).ok_or_else(|| {
                 SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs for temporary objects are in use")
-                    .with_hint("End the sessions that have created the most temporary objects.")
+                    .with_hint("Drop temporary objects, or end the sessions that have the most.")
             })?;
         all.leased.insert(block);
         all.next = block + 1;
@@ -58,6 +62,25 @@ impl Lease {
         let first = TEMPORARY_OIDS.start + block * BLOCK;
         self.unused = first + 1..first + BLOCK;
         Ok(first)
+    }
+
+    /// Whether it has grown enough for [`Lease::keep_only`].
+    pub(super) fn has_grown(&self) -> bool {
+        self.own.len() > 2 * self.kept + SPARE_BLOCKS
+    }
+
+    /// Returns the blocks that none of the session's catalog `rows` uses. These are JSON, and any number in them counts as an OID, so
+    /// no kind of part can be overlooked.
+    pub(super) fn keep_only<'r>(&mut self, rows: impl Iterator<Item = &'r [u8]>) {
+        let numbers = rows.flat_map(|row| row.split(|byte| !byte.is_ascii_digit()));
+        let oids = numbers.filter_map(|digits| std::str::from_utf8(digits).ok()?.parse::<Oid>().ok());
+        let blocks = oids.filter(|oid| is_temporary_oid(*oid)).map(|oid| (oid - TEMPORARY_OIDS.start) / BLOCK);
+        let used: BTreeSet<u32> = blocks.chain(self.own.last().copied()).collect();
+        let mut all = self.all.lock();
+        for block in self.own.extract_if(.., |block| !used.contains(block)) {
+            all.leased.remove(&block);
+        }
+        self.kept = self.own.len();
     }
 }
 
@@ -73,6 +96,25 @@ impl Drop for Lease {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_session_keeps_only_the_blocks_of_its_objects() {
+        use crate::persistence::object::Object;
+        use crate::{Catalog, CatalogChanges, Schema};
+
+        let (registry, catalog) = (crate::temporary::TemporaryRegistry::default(), Catalog::default());
+        let mut changes = CatalogChanges::default();
+        let schema = Object::Schema(Schema::temporary(changes.temporary().allocate_oid(&registry).unwrap(), "own"));
+        let (key, value) = (schema.key(0), schema.encode().unwrap());
+        let charge = catalog.admit(0, key, &schema, &value).unwrap();
+        changes.put_temporary((key, value, charge), &catalog, "own", &registry);
+        for _ in 0..30 * BLOCK {
+            changes.temporary().allocate_oid(&registry).unwrap();
+            changes.end(true);
+            let all = registry.blocks.lock();
+            assert!(all.leased.contains(&0) && all.leased.len() <= 4 + SPARE_BLOCKS);
+        }
+    }
 
     #[test]
     fn a_block_is_reused_only_after_its_session() {

@@ -93,6 +93,6 @@ fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence) -> Result<(
     let (store, sequences, counters) =
         (&**work.context.manager.store(), work.context.manager.sequences(), work.catalog.counters());
     let position = sequences.position(store, counters, sequence)?;
-    sequence.state = u64::from(work.allocate_oid()?);
+    sequence.state = work.context.manager.allocate_sequence_state()?;
     sequences.prepare(store, counters, sequence, position)
 }

@@ -148,7 +148,10 @@ impl DdlTransaction<'_> {
 
     /// Lets a sequence go on from a position, if the transaction commits: the position moves to another row.
     pub fn move_sequence(&mut self, sequence: &Sequence, position: SequencePosition) -> Result<()> {
-        let state = u64::from(self.allocate_oid_in(sequence.oid)?);
+        let state = match self.is_temporary(sequence.schema) {
+            true => u64::from(self.allocate_oid_in(sequence.oid)?),
+            false => self.require_primary().and_then(|()| self.context.manager.allocate_sequence_state())?,
+        };
         let moved = Sequence { state, ..sequence.clone() };
         if self.is_temporary(sequence.schema) {
             self.context.changes.lock().temporary().sequences.prepare(&moved, position);

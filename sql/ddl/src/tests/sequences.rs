@@ -144,3 +144,14 @@ fn concurrent_sessions_get_each_value_once_and_see_setval() {
     shared.setval(store, counters, &sequence, position, &mut SequenceSession::default()).unwrap();
     assert_eq!(own.next(), "6");
 }
+
+#[test]
+fn restarts_do_not_use_up_oids() {
+    let mut own = Sequences::new("");
+    let before = own.session.manager.allocate_oid().unwrap();
+    for _ in 0..5 {
+        run(&mut own.session, &["alter sequence s restart"]);
+        assert_eq!(own.next(), "1");
+    }
+    assert_eq!(own.session.manager.allocate_oid().unwrap(), before + 2);
+}
