@@ -21,6 +21,8 @@ pub enum Repair {
     Disinherit { table: Oid, parent: Oid },
     /// The columns of a table take the new attributes of their row types. Nothing is lost.
     Reshape(Oid),
+    /// An object passes to `heir` after REASSIGN OWNED, or is dropped after DROP OWNED.
+    Disown { object: Oid, heir: Option<Oid> },
 }
 
 /// Position, name and type.

@@ -6,8 +6,10 @@
 
 mod assumptions;
 mod oids;
+mod ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
@@ -19,6 +21,7 @@ pub use self::assumptions::Repair;
 pub(crate) use self::oids::TEMPORARY_OIDS;
 pub use self::oids::is_temporary_oid;
 use self::oids::{Blocks, Lease};
+use self::ownership::{Ownership, Transfer};
 use crate::persistence::object::{ObjectKey, ObjectKind};
 use crate::relations::analyses::Analyses;
 use crate::relations::sequence::TemporarySequences;
@@ -41,6 +44,7 @@ struct Row {
     key: ObjectKey,
     value: Bytes,
     charge: Arc<Charge>,
+    ownership: Arc<Ownership>,
     /// The name of its session's schema.
     schema: String,
     /// The object as messages name it.
@@ -54,7 +58,7 @@ struct Row {
 impl Row {
     fn repairs(&self, catalog: &Catalog) -> impl Iterator<Item = Repair> {
         let applicable = self.assumptions.iter().filter(move |_| self.version <= catalog.version());
-        applicable.filter_map(move |assumption| assumption.repair(catalog))
+        applicable.filter_map(move |assumption| assumption.repair(catalog)).chain(self.repair_of_owner())
     }
 }
 
@@ -81,12 +85,6 @@ impl TemporaryRegistry {
         self.rows.lock().iter().filter_map(Weak::upgrade).filter(|row| row.schema != own_schema).collect()
     }
 
-    /// The objects of other sessions that a role owns.
-    pub fn owned_by(&self, role: Oid, own_schema: &str) -> BTreeSet<String> {
-        let rows = self.rows_outside(own_schema);
-        rows.iter().filter(|row| row.charge.owner == role).map(|row| row.description.clone()).collect()
-    }
-
     /// The objects of other sessions that a statement breaks, with their repairs. It has changed the catalog from `before` to `after`;
     /// `committed` tells the changes that concurrent transactions have made meanwhile.
     pub fn broken_by(&self, [before, after, committed]: [&Catalog; 3], own_schema: &str) -> Vec<(String, Repair)> {
@@ -106,6 +104,10 @@ pub struct TemporaryCatalog {
     rows: BTreeMap<ObjectKey, Arc<Row>>,
     /// For each of these changes: [`CatalogChanges::mark`] before it, the key, and the row that it replaced.
     undo: Vec<(usize, ObjectKey, Option<Arc<Row>>)>,
+    /// Its changes to the objects of other sessions.
+    transfers: Vec<Transfer>,
+    /// Set when another session has committed such a change to one of these objects.
+    has_new_owners: Arc<AtomicBool>,
     merged: Option<Merged>,
     lease: Option<Lease>,
     /// The positions of its sequences, which a rollback does not restore.
@@ -135,10 +137,11 @@ impl TemporaryCatalog {
 
     /// The number of the running transaction's changes.
     pub(crate) fn changes(&self) -> usize {
-        self.undo.len()
+        self.undo.len() + self.transfers.len()
     }
 
     pub(crate) fn rollback_to(&mut self, mark: usize) {
+        self.transfers.retain(|transfer| transfer.mark < mark);
         while let Some((_, key, row)) = self.undo.pop_if(|(at, ..)| *at >= mark) {
             self.replace(key, row);
         }
@@ -156,6 +159,9 @@ impl TemporaryCatalog {
 
     /// `permanent` with the temporary objects. The same `Arc` comes back as long as neither has changed.
     pub(crate) fn merged_with(&mut self, permanent: Arc<Catalog>) -> Result<Arc<Catalog>> {
+        if self.has_new_owners.swap(false, Ordering::Acquire) {
+            self.merged = None;
+        }
         let mut merged = match self.merged.take() {
             _ if self.rows.is_empty() => return Ok(permanent),
             Some(merged) if std::ptr::eq(merged.permanent.as_ptr(), Arc::as_ptr(&permanent)) => merged,
@@ -185,6 +191,7 @@ impl TemporaryCatalog {
             self.rollback_to(0);
         }
         self.undo = Vec::new();
+        std::mem::take(&mut self.transfers).into_iter().for_each(Transfer::commit);
         let grown = self.lease.as_mut().filter(|lease| lease.has_grown());
         // A position must not outlive the lease of its key.
         if grown.is_some() || self.sequences.0.len() > 2 * self.rows.len() {
@@ -211,11 +218,18 @@ impl CatalogChanges {
         schema: &str,
         registry: &TemporaryRegistry,
     ) {
-        let earlier = self.temporary().rows.get(&key).map_or(&[][..], |row| &row.assumptions[..]);
+        let temporary = self.temporary();
+        let earlier = temporary.rows.get(&key);
+        let ownership = match earlier.filter(|row| row.charge.owner == charge.owner) {
+            Some(row) => row.ownership.clone(),
+            None => Ownership::new(charge.owner, &temporary.has_new_owners),
+        };
+        let earlier = earlier.map_or(&[][..], |row| &row.assumptions[..]);
         let row = Arc::new(Row {
             key,
             value,
             charge,
+            ownership,
             schema: schema.to_owned(),
             description: describe(key.oid, catalog),
             assumptions: if key.is_definition() { Assumption::all_of(key.oid, catalog, earlier) } else { Vec::new() },

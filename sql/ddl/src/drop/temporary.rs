@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::temporary::Repair;
-use alluvium_catalog::{Catalog, Table};
+use alluvium_catalog::{Catalog, Oid, Table};
 use alluvium_syntax::ast::{Ddl, TableAction, TypeAction};
 
 use super::Target;
@@ -19,7 +19,7 @@ pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
         let repairs = context.changes.lock().temporary().repairs(&work.catalog);
         let lost = repairs.iter().filter_map(|repair| match repair {
             Repair::Cascade(dependent) | Repair::Invalidate(dependent) => Some(*dependent),
-            Repair::Disinherit { .. } | Repair::Reshape(_) => None,
+            Repair::Disinherit { .. } | Repair::Reshape(_) | Repair::Disown { .. } => None,
         });
         let targets: Vec<Target> = work.targets_of(lost.collect()).into_iter().map(|(target, _)| target).collect();
         for object in targets.iter().map(|target| work.describe(*target)).collect::<BTreeSet<_>>() {
@@ -27,6 +27,9 @@ pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
         }
         work.drop_targets(targets, true)?;
         for repair in repairs {
+            if let Repair::Disown { object, heir } = repair {
+                disown(work, object, heir)?;
+            }
             let (Repair::Disinherit { table, .. } | Repair::Reshape(table)) = repair else { continue };
             let Some(table) = work.catalog.table(table).cloned() else { continue };
             if let Repair::Disinherit { parent, .. } = repair {
@@ -39,6 +42,21 @@ pub fn repair_temporary_objects(context: &DdlContext<'_>) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// Makes a [`Repair::Disown`], unless an earlier repair has dropped the object.
+fn disown(work: &mut DdlTransaction<'_>, object: Oid, heir: Option<Oid>) -> Result<()> {
+    if let Some(heir) = heir {
+        return work.give_object(object, heir);
+    }
+    let catalog = &work.catalog;
+    let target = (catalog.custom_type(object).map(|_| Target::Type(object)))
+        .or_else(|| catalog.function(object).map(|_| Target::Function(object)))
+        .or_else(|| catalog.operator(object).map(|_| Target::Operator(object)))
+        .or_else(|| Target::of(&catalog.relation_by_oid(object)?));
+    let Some(target) = target else { return Ok(()) };
+    work.warning(format!("dropping {}: another session has dropped the objects of its owner", work.describe(target)));
+    work.drop_targets(vec![target], true)
 }
 
 /// Whether a statement asks to drop dependent objects.
@@ -72,7 +90,7 @@ impl DdlTransaction<'_> {
         let catalogs = [before, &*self.catalog, &*committed];
         for (object, repair) in context.manager.temporary().broken_by(catalogs, context.temporary.schema()) {
             match repair {
-                Repair::Reshape(_) => {}
+                Repair::Reshape(_) | Repair::Disown { .. } => {}
                 Repair::Cascade(_) if cascades(statement) => {}
                 Repair::Cascade(_) => {
                     let message = "cannot drop desired object(s) because other objects depend on them";

@@ -38,15 +38,15 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
             work.give_relation(relation, to.oid)?;
         }
         work.give_statistics_objects(role, to.oid)?;
+        work.disown_elsewhere(role, Some(to.oid));
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
-            let privileges = grants_of_new_owner(Securable::Type, &custom.privileges, role, to.oid);
-            work.put(Object::Type(CustomType { owner: to.oid, privileges, ..CustomType::clone(&custom) }))?;
+            work.give_object(custom.oid, to.oid)?;
         }
         for function in work.catalog.functions().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
             work.give_function(&function, to.oid)?;
         }
         for operator in work.catalog.operators().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
-            work.put(Object::Operator(Operator { owner: to.oid, ..Operator::clone(&operator) }))?;
+            work.give_object(operator.oid, to.oid)?;
         }
         for found in work.catalog.user_collations().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
             work.put(Object::Collation(Collation { owner: to.oid, ..Collation::clone(&found) }))?;
@@ -93,6 +93,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
+    roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
@@ -170,6 +171,27 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         if schema == 0 { Ok(()) } else { self.catalog.require_schema_privilege(owner, schema, Privilege::Create) }
+    }
+
+    /// Gives a role's temporary objects in other sessions to `heir`, or else drops them.
+    fn disown_elsewhere(&self, role: Oid, heir: Option<Oid>) {
+        let context = self.context;
+        let (schema, registry) = (context.temporary.schema(), context.manager.temporary());
+        context.changes.lock().disown_elsewhere((role, context.database), heir, schema, registry);
+    }
+
+    /// Changes the owner of a type, routine, operator or relation, if it exists.
+    pub fn give_object(&mut self, oid: Oid, owner: Oid) -> Result<()> {
+        if let Some(custom) = self.catalog.custom_type(oid).map(|found| CustomType::clone(found)) {
+            let privileges = grants_of_new_owner(Securable::Type, &custom.privileges, custom.owner, owner);
+            self.put(Object::Type(CustomType { owner, privileges, ..custom }))
+        } else if let Some(function) = self.catalog.function(oid).cloned() {
+            self.give_function(&function, owner)
+        } else if let Some(operator) = self.catalog.operator(oid).cloned() {
+            self.put(Object::Operator(Operator { owner, ..Operator::clone(&operator) }))
+        } else {
+            self.catalog.relation_by_oid(oid).map_or(Ok(()), |relation| self.give_relation(relation, owner))
+        }
     }
 
     /// Changes the owner of a table, view or sequence, also in its access control list.

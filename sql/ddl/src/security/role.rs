@@ -280,7 +280,8 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         let mut owned = work.dependents_of_role(role.oid)?;
-        let elsewhere = work.context.manager.temporary().owned_by(role.oid, work.context.temporary.schema());
+        let (schema, registry) = (work.context.temporary.schema(), work.context.manager.temporary());
+        let elsewhere = work.context.changes.lock().owned_elsewhere(role.oid, schema, registry);
         owned.extend(elsewhere.iter().map(|object| format!("owner of {object}")));
         if !owned.is_empty() {
             let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
