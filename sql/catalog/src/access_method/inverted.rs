@@ -4,13 +4,15 @@
 //! in a range of terms are sorted first.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_base::store::{KeyBatch, KeyRange, Statement};
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::functions::extensions::trigram::greatest_similarity;
 use alluvium_types::{Category, DataType, Datum};
 use bytes::Bytes;
 
-use super::{AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork};
+use super::{
+    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists,
+};
 use crate::terms::{self, TermClass, TermSearch, put_term};
 
 /// The memory that a collected key takes besides its bytes.
@@ -120,7 +122,7 @@ fn open_all(index: IndexReader<'_>, searches: &[(usize, TermSearch)]) -> Result<
     for (column, search) in searches {
         for_each_leaf(search, &mut |leaf| {
             if let TermSearch::Term(term) = leaf {
-                beginnings.push(index.tree, &prefix(*column, term));
+                posting_lists::add_beginnings(index.tree, &prefix(*column, term), index.has_lists, &mut beginnings);
             }
         })?;
     }
@@ -135,7 +137,7 @@ fn open_all(index: IndexReader<'_>, searches: &[(usize, TermSearch)]) -> Result<
 /// `None` if the search does not narrow the rows down, or would sort more than `free_bytes` to do so.
 fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: &mut usize) -> Result<Option<RowKeys>> {
     alluvium_base::stack::check()?;
-    let IndexReader { statement, tree, .. } = index;
+    let IndexReader { statement, tree, has_lists, .. } = index;
     statement.interrupt().check()?;
     let mut each = |parts: &[TermSearch]| -> Result<Vec<_>> {
         parts.iter().map(|part| open(index, column, part, free_bytes)).collect()
@@ -144,9 +146,9 @@ fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: 
         TermSearch::All(parts) => RowKeys::all(each(parts)?),
         TermSearch::Any(parts) => RowKeys::at_least(1, each(parts)?),
         TermSearch::AtLeast(count, parts) => RowKeys::at_least(*count, each(parts)?),
-        TermSearch::Term(term) => Some(RowKeys::postings(statement, tree, prefix(column, term))?),
+        TermSearch::Term(term) => Some(RowKeys::postings(tree, prefix(column, term), has_lists)),
         TermSearch::Range(from, to) => {
-            let mut cursor = statement.scan(tree, terms::entries_between(column, from, to), Direction::Forward)?;
+            let mut cursor = posting_lists::scan(statement, tree, terms::entries_between(column, from, to), has_lists)?;
             let (mut keys, mut left) = (Vec::new(), *free_bytes);
             while cursor.advance()? {
                 statement.interrupt().check()?;

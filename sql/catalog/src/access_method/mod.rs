@@ -14,6 +14,7 @@ mod btree;
 mod hash;
 mod inverted;
 mod key_column;
+pub mod posting_lists;
 mod row_keys;
 
 use alluvium_base::error::Result;
@@ -130,6 +131,8 @@ impl<V> IndexCondition<V> {
 pub struct IndexReader<'a> {
     pub statement: &'a Statement,
     pub tree: TreeId,
+    /// See [`Index::has_posting_lists`].
+    pub has_lists: bool,
     pub keys: &'a [KeyColumn],
     pub eval: &'a EvalContext,
     /// The memory that one search may hold.
@@ -155,6 +158,11 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
 }
 
 impl Index {
+    /// Whether its build writes [`posting_lists`]. Most terms of GiST have one row, and EXCLUDE checks read its entries directly.
+    pub fn has_posting_lists(&self) -> bool {
+        self.method == IndexMethod::Gin
+    }
+
     /// The INCLUDE columns that its entries hold: all, if its method has index-only scans.
     pub fn stored_columns(&self) -> &[usize] {
         if of(Some(self)).ranges() == Ranges::Ordered { &self.include } else { &[] }

@@ -1,20 +1,18 @@
 //! [`RowKeys`]: ascending keys of rows, and their intersections and unions. These are computed as the keys are read, in constant memory.
 
-use std::ops::Bound;
-
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyRange, Statement};
+use alluvium_base::store::{KeyRange, Statement};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
-/// Steps to a later key before the tree is searched for it.
-const MAX_STEPS: usize = 16;
+use super::posting_lists::Entries;
 
 enum Source {
     Postings {
-        tree: TreeId,
-        prefix: Bytes,
-        cursor: Box<dyn Cursor>,
+        entries: Entries,
+        /// The prefix, and the last target after it.
+        sought: Vec<u8>,
+        prefix_len: usize,
     },
     Sorted(Box<dyn Iterator<Item = Result<Vec<u8>>> + Send>),
     All(Vec<RowKeys>),
@@ -35,10 +33,11 @@ impl RowKeys {
         Self { source, key: Vec::new() }
     }
 
-    /// The keys that follow a prefix in the entries of a tree.
-    pub fn postings(statement: &Statement, tree: TreeId, prefix: Bytes) -> Result<Self> {
-        let cursor = statement.scan(tree, KeyRange::prefix(prefix.clone()), Direction::Forward)?;
-        Ok(Self::new(Source::Postings { tree, prefix, cursor }))
+    /// The keys that follow a prefix in the entries of an index. `has_lists` is [`crate::Index::has_posting_lists`].
+    pub fn postings(tree: TreeId, prefix: Bytes, has_lists: bool) -> Self {
+        let (sought, prefix_len) = (prefix.to_vec(), prefix.len());
+        let entries = Entries::new(tree, KeyRange::prefix(prefix).upper, has_lists);
+        Self::new(Source::Postings { entries, sought, prefix_len })
     }
 
     /// Keys that are sorted already. They may repeat.
@@ -86,21 +85,11 @@ impl RowKeys {
         }
         match source {
             Source::Ended => return Ok(false),
-            Source::Postings { tree, prefix, cursor } => {
-                for step in 0.. {
-                    if step == MAX_STEPS {
-                        let lower = Bound::Included([&prefix[..], target].concat().into());
-                        let range = KeyRange { lower, ..KeyRange::prefix(prefix.clone()) };
-                        *cursor = statement.scan(*tree, range, Direction::Forward)?;
-                    }
-                    if !cursor.advance()? {
-                        return Ok(false);
-                    }
-                    if &cursor.key()[prefix.len()..] >= target {
-                        break;
-                    }
-                }
-                cursor.key()[prefix.len()..].clone_into(key);
+            Source::Postings { entries, sought, prefix_len } => {
+                sought.truncate(*prefix_len);
+                sought.extend_from_slice(target);
+                let Some(entry) = entries.seek(sought, statement)? else { return Ok(false) };
+                entry[*prefix_len..].clone_into(key);
             }
             Source::Sorted(keys) => {
                 while key.as_slice() < target {

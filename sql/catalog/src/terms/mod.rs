@@ -9,7 +9,7 @@ mod search;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
-use alluvium_storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
+use alluvium_storage::key::{KeyOrder, KeyReader, put_bytes};
 use alluvium_types::codec::{decode_key, encode_key};
 use alluvium_types::functions::extensions::trigram::{self, Trigram};
 use alluvium_types::json::{Json, JsonRef};
@@ -210,11 +210,10 @@ pub fn entries_between(column: usize, from: &[u8], to: &[u8]) -> KeyRange {
 
 /// The key of the row that an entry stands for.
 pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
-    let damaged = |error: MalformedKey| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string());
-    let mut reader = KeyReader::new(entry);
-    reader.take_u8().map_err(damaged)?;
-    reader.take_bytes(&mut Vec::new()).map_err(damaged)?;
-    Ok(reader.rest())
+    // A zero byte within the term is followed by FF.
+    let end = entry.windows(2).skip(1).position(|pair| matches!(pair, [0, 0]));
+    let end = end.ok_or_else(|| SqlError::new(SqlState::DATA_CORRUPTED, "the term of an index entry has no end"))?;
+    Ok(&entry[end + 3..])
 }
 
 #[cfg(test)]

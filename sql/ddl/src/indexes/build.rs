@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{BulkPush, Direction, KeyRange, Statement};
+use alluvium_base::store::{BulkLoader, BulkPush, Direction, KeyRange, Statement};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{Index, Table};
 use alluvium_executor::entry_sorter::EntrySorter;
@@ -12,7 +12,6 @@ use alluvium_executor::table::{
     UniqueKey, WriteContext,
 };
 use alluvium_planner::stored::index_reads;
-use alluvium_storage::TreeId;
 use alluvium_storage::row::RowEncoder;
 use alluvium_types::{Datum, Row};
 
@@ -215,7 +214,7 @@ impl DdlTransaction<'_> {
                     let violation = access.duplicate(UniqueKey::Primary, &row, self.context.eval);
                     Ok(self.not_unique(violation, &primary.name))
                 };
-                self.load(new.tree, sorter, |_, value| key_of(value))?;
+                self.load(self.context.transaction.bulk_load(new.tree)?, sorter, |_, value| key_of(value))?;
             }
         }
         indexes.into_iter().try_for_each(|index| index.finish_from_rows(self, new))
@@ -224,11 +223,10 @@ impl DdlTransaction<'_> {
     /// Loads sorted entries into a tree; `duplicate` makes the error for two equal keys.
     fn load(
         &self,
-        tree: TreeId,
+        mut loader: Box<dyn BulkLoader>,
         sorter: EntrySorter,
         duplicate: impl Fn(&[u8], &[u8]) -> Result<SqlError>,
     ) -> Result<()> {
-        let mut loader = self.context.transaction.bulk_load(tree)?;
         let mut done = 0;
         sorter.finish(|key, value| {
             self.report_row(&mut done);
@@ -278,7 +276,8 @@ impl IndexBuilder {
     /// Of a table whose rows are where the snapshot has them.
     fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let (access, codec) = (self.access, RowCodec::new(table));
-        work.load(access.tree(), self.sorter, |entry, value| {
+        let loader = access.bulk_load(&work.statement())?;
+        work.load(loader, self.sorter, |entry, value| {
             let mut row = Row::new();
             match work.statement().get(table.tree, access.row_key(entry, value)?)? {
                 Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
@@ -292,7 +291,8 @@ impl IndexBuilder {
     /// Of a table just rewritten, whose rows this statement cannot read back: the message goes without values.
     fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let name = self.access.index().name.clone();
-        work.load(self.access.tree(), self.sorter, |_, _| {
+        let loader = self.access.bulk_load(&work.statement())?;
+        work.load(loader, self.sorter, |_, _| {
             Ok(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))
                 .of_table(table.schema, &table.name)
                 .with_constraint(name.clone()))

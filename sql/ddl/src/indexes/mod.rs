@@ -5,4 +5,5 @@ mod handover;
 pub(crate) mod index;
 pub(crate) mod online_index;
 pub(crate) mod progress;
+pub(crate) mod purge;
 mod retirement;

@@ -220,9 +220,8 @@ impl Build {
                 rows += 1;
                 let (old, new) =
                     (self.entries(table, &self.snapshot, key, old)?, self.entries(table, &snapshot, key, new)?);
-                for (entry, _) in old.iter().filter(|entry| new.binary_search(entry).is_err()) {
-                    statement.delete(tree, entry)?;
-                }
+                let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
+                self.access.remove(&statement, gone.map(|(entry, _)| entry.as_slice()))?;
                 let mut missing = new.iter().filter(|entry| old.binary_search(entry).is_err());
                 missing.try_for_each(|(entry, value)| added.push(entry, value))
             })?;

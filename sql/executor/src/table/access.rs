@@ -343,6 +343,11 @@ impl TableAccess {
         long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
+            if !index.is_by_value() {
+                let entries = index.entry_keys(context.eval, row, key)?;
+                index.remove(context.statement, entries.iter().map(Vec::as_slice))?;
+                continue;
+            }
             index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {
                 self.delete_entry(context, index, stands, entry)
             })?;
@@ -358,18 +363,9 @@ impl TableAccess {
         old: (&[Datum], &[u8]),
         new: (&[Datum], &[u8]),
     ) -> Result<()> {
-        let entries = |(row, key): (&[Datum], &[u8])| {
-            let mut entries = Vec::new();
-            let added = index.for_each_entry(context.eval, row, key, &mut Vec::new(), &mut |_, entry| {
-                entries.push(entry.to_vec());
-                Ok(())
-            });
-            added.map(|()| entries)
-        };
-        let (old, new) = (entries(old)?, entries(new)?);
-        for gone in old.iter().filter(|entry| new.binary_search(entry).is_err()) {
-            context.statement.delete(index.tree(), gone)?;
-        }
+        let (old, new) = (index.entry_keys(context.eval, old.0, old.1)?, index.entry_keys(context.eval, new.0, new.1)?);
+        let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
+        index.remove(context.statement, gone.map(Vec::as_slice))?;
         for added in new.iter().filter(|entry| old.binary_search(entry).is_err()) {
             context.statement.put(index.tree(), added, Bytes::new())?;
         }

@@ -71,7 +71,7 @@ pub fn check_table(
     }
     for (position, (index, expected)) in access.indexes().iter().zip(&expected).enumerate() {
         let mut stored = Tally::default();
-        let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = index.scan(statement, KeyRange::ALL)?;
         while cursor.advance()? {
             // A value that cannot be decoded matches no row.
             let value = index.current_value(access.table(), cursor.value());
@@ -145,9 +145,10 @@ fn name_differences(
         index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
             let expected = index.entry_value(stands, row, key);
             let is_own = |value: &[u8]| index.row_key(entry, value).is_ok_and(|found| found == key);
-            match statement.get(index.tree(), entry)? {
-                Some(value) if index.current_value(access.table(), &value).is_ok_and(|value| value == expected) => {}
-                Some(value) if is_own(&value) => problems.push(format!("entry of row {} has other values", hex(key))),
+            let mut stored = index.scan(statement, KeyRange::point(entry))?;
+            match stored.advance()?.then(|| stored.value()) {
+                Some(value) if index.current_value(access.table(), value).is_ok_and(|value| value == expected) => {}
+                Some(value) if is_own(value) => problems.push(format!("entry of row {} has other values", hex(key))),
                 Some(_) => problems.push(format!("entry of row {} points to another row", hex(key))),
                 None => problems.push(format!("row {} has no entry", hex(key))),
             }
@@ -156,7 +157,7 @@ fn name_differences(
         if problems.len() < MAX_NAMED { Ok(()) } else { Err(enough()) }
     })
     .or_else(pass_enough)?;
-    let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+    let mut cursor = index.scan(statement, KeyRange::ALL)?;
     let mut row = Row::new();
     while problems.len() < MAX_NAMED && cursor.advance()? {
         let Ok(row_key) = index.row_key(cursor.key(), cursor.value()) else {

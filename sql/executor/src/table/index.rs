@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, PeekVisitor, Statement};
-use alluvium_catalog::access_method::{self, AccessMethod, IndexReader, KeyColumn, Ranges};
+use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, PeekVisitor, Statement};
+use alluvium_catalog::access_method::{self, AccessMethod, IndexReader, KeyColumn, Ranges, posting_lists};
 use alluvium_catalog::{Index, IndexColumn, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
@@ -84,7 +84,40 @@ impl IndexAccess {
         eval: &'a EvalContext,
         memory_bytes: usize,
     ) -> IndexReader<'a> {
-        IndexReader { statement, tree: self.tree, keys: &self.columns, eval, memory_bytes }
+        let has_lists = self.index.has_posting_lists();
+        IndexReader { statement, tree: self.tree, has_lists, keys: &self.columns, eval, memory_bytes }
+    }
+
+    /// A loader of its entries. The tree must be new and empty.
+    pub fn bulk_load(&self, statement: &Statement) -> Result<Box<dyn BulkLoader>> {
+        let loader = statement.bulk_load(self.tree)?;
+        if !self.index.has_posting_lists() {
+            return Ok(loader);
+        }
+        Ok(Box::new(posting_lists::ListLoader::new(loader)))
+    }
+
+    /// A forward scan of its entries, listed ones included. Long keys stay abbreviated.
+    pub(super) fn scan(&self, statement: &Statement, range: KeyRange) -> Result<Box<dyn Cursor>> {
+        posting_lists::scan(statement, self.tree, range, self.index.has_posting_lists())
+    }
+
+    /// Removes entries of one row, without locking them.
+    pub fn remove<'e>(&self, statement: &Statement, mut entries: impl Iterator<Item = &'e [u8]>) -> Result<()> {
+        if self.index.has_posting_lists() {
+            return posting_lists::remove(statement, self.tree, &entries.collect::<Vec<_>>());
+        }
+        entries.try_for_each(|entry| statement.delete(self.tree, entry))
+    }
+
+    /// The keys of a row's entries, ascending.
+    pub(super) fn entry_keys(&self, eval: &EvalContext, row: &[Datum], row_key: &[u8]) -> Result<Vec<Vec<u8>>> {
+        let mut entries = Vec::new();
+        self.for_each_entry(eval, row, row_key, &mut Vec::new(), &mut |_, entry| {
+            entries.push(entry.to_vec());
+            Ok(())
+        })?;
+        Ok(entries)
     }
 
     /// Table positions of the columns in the values of its entries.
@@ -324,7 +357,7 @@ impl IndexCursor {
         Runs::open(statement, index.tree(), range, direction).map(Self)
     }
 
-    /// [`alluvium_base::store::Cursor::peek`] at the stored entries.
+    /// [`Cursor::peek`] at the stored entries.
     pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
         self.0.peek(visit)
     }

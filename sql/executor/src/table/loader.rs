@@ -14,7 +14,7 @@ use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use super::access::{TableAccess, UniqueKey};
-use super::index::indexed_columns;
+use super::index::{IndexAccess, indexed_columns};
 use super::long_key::is_abbreviated;
 use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
 use super::write_context::WriteContext;
@@ -200,7 +200,7 @@ impl TableLoader {
         }
         for (position, entries) in std::mem::take(&mut self.entries).into_iter().enumerate() {
             let index = &self.access.indexes()[position];
-            let mut target = EntryTarget::begin(context.statement, index.tree());
+            let mut target = EntryTarget::begin(context.statement, index);
             entries.finish(|key, value| {
                 context.statement.interrupt().check()?;
                 if target.push(key, value)? {
@@ -285,10 +285,10 @@ enum EntryTarget<'a> {
 }
 
 impl<'a> EntryTarget<'a> {
-    fn begin(statement: &'a Statement, tree: TreeId) -> Self {
-        match statement.bulk_load(tree) {
+    fn begin(statement: &'a Statement, index: &IndexAccess) -> Self {
+        match index.bulk_load(statement) {
             Ok(loader) => EntryTarget::Bulk(loader),
-            Err(_) => EntryTarget::Puts { statement, tree },
+            Err(_) => EntryTarget::Puts { statement, tree: index.tree() },
         }
     }
 

@@ -5,7 +5,10 @@
 //!
 //! Its sessions are not in the activity table, so they keep neither the server from suspending nor a database from being dropped.
 //! They lock no table (`sql/ddl/src/maintenance/automatic.rs`), unless a function in an index does: see [`AutoAnalyzer::supervise`].
+//!
+//! A round ends with the purge of GIN indexes (`purge`), whose short steps lock out DDL.
 
+mod purge;
 mod schedule;
 mod settings;
 
@@ -64,6 +67,8 @@ pub struct AutoAnalyzer {
 struct State {
     /// By database and table.
     tables: HashMap<(Oid, Oid), TableState>,
+    /// By database and index.
+    purges: HashMap<(Oid, Oid), purge::PurgeState>,
     budget: ServerBudget,
     /// The roles whose tables are due or have been sampled recently.
     owners: HashMap<Oid, OwnerBudget>,
@@ -98,6 +103,7 @@ impl AutoAnalyzer {
             let time_us = available_us.min(ROUND_US);
             let due = self.find_due(&mut state, began_us + time_us / 2, &mut round);
             self.analyze(&mut state, due, began_us + time_us, &mut round);
+            self.purge(&mut state, &mut round);
         });
         round.spent_us = ((server.clock)() - began_us).max(0);
         state.budget.spend(round.spent_us);

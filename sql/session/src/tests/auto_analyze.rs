@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use alluvium_base::store::Store;
+use alluvium_base::store::{Interrupt, Store};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
 use alluvium_ddl::{gather_statistics, store_statistics};
@@ -137,6 +137,31 @@ fn rows_that_ddl_removes_count_as_changed() {
         world.run(ddl);
         assert_eq!(world.pass(5), [stored, 0, 0], "{ddl}");
     }
+}
+
+#[test]
+fn posting_lists_are_shared_by_writers_and_purged_beside_them() {
+    let mut world = World::new(TABLE);
+    world.run("CREATE INDEX ON t USING gin ((ARRAY[b % 2, 7]))");
+    let (store, tree) = (world.store.clone(), table(&world.catalog(), "t").unwrap().indexes[0].tree());
+    let stored_keys = || {
+        let transaction = store.begin(Default::default(), Arc::new(Interrupt::of_process(1))).unwrap();
+        transaction.estimated_rows(tree).unwrap().unwrap()
+    };
+    assert!(stored_keys() < 10.0);
+    let odd = "SET enable_seqscan = off; SELECT count(*) FROM t WHERE ARRAY[b % 2, 7] @> '{1, 7}'";
+    let mut other = connect(&world.server);
+    query(&mut other, "BEGIN ISOLATION LEVEL REPEATABLE READ");
+    assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 101"), "DELETE 1");
+    world.run("DELETE FROM t WHERE a <= 100; UPDATE t SET b = 0 WHERE a = 103; INSERT INTO t VALUES (1, 1)");
+    assert!(stored_keys() > 200.0);
+    assert_eq!(world.run(odd), "200 SELECT 1");
+    assert_eq!(world.pass(62)[2], 0);
+    assert!(stored_keys() < 13.0);
+    assert_eq!(query(&mut other, odd), "249 SELECT 1");
+    assert_eq!(query(&mut other, "COMMIT"), "COMMIT");
+    assert_eq!(world.run(odd), "199 SELECT 1");
+    assert_eq!(world.run("SELECT * FROM alluvium_check('t')"), "SELECT 0");
 }
 
 #[test]

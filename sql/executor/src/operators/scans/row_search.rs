@@ -93,7 +93,7 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
         && !output.access.table().may_have_long_keys()
         && let Some(prefix) = searched.prefix(&[], cx)?.filter(|prefix| prefix.len() <= SHORT_PREFIX_BYTES)
     {
-        return RowKeys::postings(cx.statement(), index.tree(), prefix.into()).map(Some);
+        return Ok(Some(RowKeys::postings(index.tree(), prefix.into(), false)));
     }
     let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
     let has_too_many = searched.next(output, cx, &mut searched.start(&output.access, &[], cx)?, |key, value| {

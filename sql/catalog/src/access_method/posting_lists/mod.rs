@@ -1,0 +1,103 @@
+//! Posting lists: the compressed entries that the build of a GIN index writes.
+//!
+//! The index's tree has four regions. An entry begins with the number of its column, whose two high bits are free to name the region.
+//!
+//! ```text
+//!   region        key                        value
+//!   00 single     an entry                   empty
+//!   40 list       the last entry of a list   ascending entries, each without the bytes that it shares with the one before
+//!   80 tombstone  a listed entry             empty
+//!   C0 summary    this byte alone            the greatest row key in any list; absent if the build had no entries
+//! ```
+//!
+//! The index has the single entries, and the listed ones that have no tombstone.
+//!
+//! - Writers write only single entries and tombstones. Both belong to one row, so writers neither wait nor conflict.
+//! - A listed entry that is removed never returns: it is added again as a single one. So there are at most as many tombstones as the
+//!   build had entries, and [`purge`] can run beside writers.
+
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::page::common_prefix_len;
+use alluvium_storage::varint::{Input, put_varint};
+
+pub use self::read::scan;
+pub(super) use self::read::{Entries, add_beginnings};
+pub use self::write::{ListLoader, purge, remove};
+
+const SINGLES: u8 = 0x00;
+const LISTS: u8 = 0x40;
+const TOMBSTONES: u8 = 0x80;
+const SUMMARY: u8 = 0xC0;
+
+/// A list ends with the entry that makes it this long. A search decodes half a list on average.
+const LIST_BYTES: usize = 384;
+
+/// The counterpart of a key in a region.
+fn key_in(region: u8, key: &[u8]) -> Vec<u8> {
+    let mut key = key.to_vec();
+    key[0] = (key[0] & !SUMMARY) | region;
+    key
+}
+
+/// A list that is being written.
+#[derive(Default)]
+struct ListWriter {
+    bytes: Vec<u8>,
+    last: Vec<u8>,
+}
+
+impl ListWriter {
+    /// Appends an entry. The number of shared bytes is left out if it has the length of the one before.
+    fn push(&mut self, entry: &[u8]) {
+        let before: &[u8] = if self.bytes.is_empty() { &[] } else { &self.last };
+        let (shared, is_resized) = (common_prefix_len(before, entry), before.len() != entry.len());
+        put_varint(&mut self.bytes, 2 * (entry.len() - shared) as u64 + u64::from(is_resized));
+        if is_resized {
+            put_varint(&mut self.bytes, shared as u64);
+        }
+        self.bytes.extend_from_slice(&entry[shared..]);
+        entry.clone_into(&mut self.last);
+    }
+}
+
+/// A position in a list.
+#[derive(Default)]
+struct ListReader {
+    bytes: Vec<u8>,
+    at: usize,
+    /// The current entry; empty before the first.
+    entry: Vec<u8>,
+}
+
+impl ListReader {
+    fn new(bytes: &[u8]) -> Self {
+        Self { bytes: bytes.to_vec(), at: 0, entry: Vec::new() }
+    }
+
+    /// Steps to the next entry; false at the end. XX001 if the list is malformed.
+    fn advance(&mut self) -> Result<bool> {
+        if self.at == self.bytes.len() {
+            return Ok(false);
+        }
+        self.decode().ok_or_else(|| SqlError::new(SqlState::DATA_CORRUPTED, "a posting list is malformed"))?;
+        Ok(true)
+    }
+
+    fn decode(&mut self) -> Option<()> {
+        let mut input = Input::new(&self.bytes[self.at..]);
+        let header = usize::from(input.varint_u16().ok()?);
+        let shared = match header % 2 {
+            0 => self.entry.len().checked_sub(header / 2)?,
+            _ => input.varint_u16().ok().map(usize::from).filter(|shared| *shared <= self.entry.len())?,
+        };
+        self.entry.truncate(shared);
+        self.entry.extend_from_slice(input.take(header / 2).ok()?);
+        self.at = self.bytes.len() - input.rest().len();
+        (*self.entry.first()? < LISTS).then_some(())
+    }
+}

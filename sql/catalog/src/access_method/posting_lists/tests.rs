@@ -1,0 +1,86 @@
+//! Posting lists beside a set of entries.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use alluvium_base::store::{BulkLoader, Interrupt, KeyRange, Statement, Store, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+
+use super::{Entries, LIST_BYTES, ListLoader, ListReader, SUMMARY, purge, remove, scan};
+use crate::terms::{entries_between, put_term};
+
+/// Terms of three lengths, with zero bytes, in two columns.
+fn entry(row: u32) -> Vec<u8> {
+    let mut entry = Vec::new();
+    put_term(row as usize % 2, &b"a\0c"[..=row as usize % 3], &mut entry);
+    entry.extend_from_slice(&row.to_be_bytes());
+    entry
+}
+
+/// Keys, and the lengths of their values.
+fn read(statement: &Statement, tree: TreeId, range: KeyRange, has_lists: bool) -> (Vec<Vec<u8>>, Vec<usize>) {
+    let mut cursor = scan(statement, tree, range, has_lists).unwrap();
+    std::iter::from_fn(|| cursor.advance().unwrap().then(|| (cursor.key().to_vec(), cursor.value().len()))).unzip()
+}
+
+fn check(statement: &Statement, tree: TreeId, model: &BTreeSet<Vec<u8>>) {
+    assert!(read(statement, tree, KeyRange::ALL, true).0.iter().eq(model));
+    let some = read(statement, tree, entries_between(0, b"a\0", b"b"), true).0;
+    assert!(some.iter().eq(model.iter().filter(|entry| entry.starts_with(b"\0a\0\xFF"))));
+    let targets: BTreeSet<Vec<u8>> = (0..6000).map(entry).collect();
+    for stride in [7, 4000] {
+        let mut entries = Entries::new(tree, std::ops::Bound::Unbounded, true);
+        for target in targets.iter().step_by(stride) {
+            let expected = model.range::<Vec<u8>, _>(target..).next();
+            assert_eq!(entries.seek(target, statement).unwrap(), expected.map(Vec::as_slice));
+        }
+    }
+}
+
+#[test]
+fn lists_are_small_and_follow_writes_and_purges() {
+    let store = MemoryStore::default();
+    let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::of_process(1))).unwrap();
+    let mut model: BTreeSet<Vec<u8>> = (0..5000).map(entry).collect();
+    let build = transaction.begin_statement().unwrap();
+    let tree = transaction.create_tree().unwrap();
+    let mut loader = Box::new(ListLoader::new(transaction.bulk_load(tree).unwrap()));
+    for entry in &model {
+        loader.push(entry, &[]).unwrap();
+    }
+    loader.finish().unwrap();
+    build.finish();
+    let stored = || read(&transaction.begin_query().unwrap(), tree, KeyRange::ALL, false);
+    assert!(stored().1.iter().all(|bytes| *bytes < LIST_BYTES + 16));
+    assert!((5000..3 * 5000).contains(&stored().1.iter().sum::<usize>()));
+
+    // Each round adds or removes the multiples of its number, and the last removes all rows.
+    for (multiple, limit, is_more_left) in [(2, 100, true), (5, 1, true), (2, 9000, false), (1, 9000, false)] {
+        let writer = transaction.begin_statement().unwrap();
+        for entry in (0..6000).step_by(multiple).map(entry) {
+            if model.remove(&entry) {
+                remove(&writer, tree, &[entry.as_slice()]).unwrap();
+            } else if multiple > 1 {
+                writer.put(tree, &entry, Bytes::new()).unwrap();
+                model.insert(entry);
+            }
+        }
+        writer.finish();
+        let purger = transaction.begin_statement().unwrap();
+        check(&purger, tree, &model);
+        assert_eq!(purge(&purger, tree, limit).unwrap(), is_more_left);
+        purger.finish();
+        check(&transaction.begin_query().unwrap(), tree, &model);
+    }
+    assert_eq!(stored().0, [[SUMMARY]]);
+}
+
+#[test]
+fn malformed_lists_are_refused() {
+    let lists: [&[u8]; 5] = [&[0], &[2, 1], &[5, 0, 1], &[3, 1, 1], &[3, 0, 0x40]];
+    for list in lists {
+        assert_eq!(ListReader::new(list).advance().unwrap_err().code(), "XX001", "{list:?}");
+    }
+}
