@@ -1,5 +1,7 @@
 //! ANALYZE: statistics of a table from a sample of its rows.
 
+use std::cmp::Reverse;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
@@ -8,10 +10,10 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
 use alluvium_executor::{Evaluator, SimpleExpr};
 use alluvium_types::{BaseType, DataType, Datum};
-use hashbrown::HashMap;
 
 use super::analyze_elements::element_statistics;
 use super::sample::{Sample, SampleLimits, sample_table};
+use super::sorted_values::{SampledValue, group};
 use crate::transaction::DdlTransaction;
 
 /// Buckets of a histogram, and most common values kept.
@@ -153,7 +155,7 @@ pub(super) fn needs_shape(data_type: DataType) -> bool {
 
 /// Whether a sampled value stands for a long one, which has not been read (`table::out_of_line`).
 pub(crate) fn is_unread(column: &Column, value: &Datum) -> bool {
-    column.may_be_long() && matches!(value, Datum::Bool(_))
+    matches!(value, Datum::Bool(_)) && column.may_be_long()
 }
 
 fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
@@ -162,25 +164,31 @@ fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> C
     let mut found = ColumnStatistics { data_type: column.data_type, ..ColumnStatistics::default() };
     let unique = table.primary_key.as_ref().is_some_and(|key| key.columns == [at])
         || table.indexes.iter().any(|index| index.is_key() && index.columns.iter().all(|column| column.column == at));
-    let mut values: Vec<&Datum> = sample.iter().map(|(_, row)| &row[at]).filter(|value| !value.is_null()).collect();
     if column.dropped || sample.is_empty() {
         return found;
     }
-    let total = sample.len() as f64;
-    found.null_fraction = (sample.len() - values.len()) as f64 / total;
-    if values.is_empty() {
+    // Long values are taken to differ from all others.
+    let (mut values, mut long) = (Vec::with_capacity(sample.len()), 0_usize);
+    for (number, (_, row)) in (0..).zip(sample) {
+        match &row[at] {
+            Datum::Null => {}
+            value if is_unread(column, value) => long += 1,
+            value => values.push(SampledValue::new(number, value)),
+        }
+    }
+    let (total, read) = (sample.len() as f64, values.len() + long);
+    found.null_fraction = (sample.len() - read) as f64 / total;
+    if read == 0 {
         return found;
     }
-    // Long values are taken to differ from all others.
-    let read = values.len();
-    values.retain(|value| !is_unread(column, value));
-    let long = read - values.len();
-    let mut counts: HashMap<&Datum, usize> = HashMap::new();
-    values.iter().for_each(|value| *counts.entry(value).or_default() += 1);
+    let unsorted: Vec<&Datum> = values.iter().map(|own| own.value).collect();
+    let mut groups = group(&mut values);
     let non_null_rows = rows * (1.0 - found.null_fraction);
-    let once = (counts.values().filter(|count| **count == 1).count() + long) as f64;
-    let (more_distinct, more_once) = sampled.clustering(|row| &sample[row].1[at], &counts);
-    let different = (counts.len() + long) as f64 + more_distinct;
+    let once = (groups.iter().filter(|equal| equal.len() == 1).count() + long) as f64;
+    let leaf = |value: &SampledValue<'_>| sample[value.row as usize].0;
+    let clustered = groups.iter().filter(|equal| equal.len() > 1 && leaf(&equal[0]) == leaf(&equal[equal.len() - 1]));
+    let (more_distinct, more_once) = sampled.correction(clustered.map(|equal| equal.len()));
+    let different = (groups.len() + long) as f64 + more_distinct;
     let estimate =
         if unique { non_null_rows } else { distinct(read as f64, different, once + more_once, non_null_rows) };
     found.distinct = column.tuning.distinct(rows).unwrap_or(estimate);
@@ -188,24 +196,22 @@ fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> C
     if column.shape.is_some() {
         return found;
     }
-    found.elements = element_statistics(column.data_type, &values);
-    let mut common: Vec<(&Datum, usize)> = counts.iter().map(|(value, count)| (*value, *count)).collect();
+    found.elements = element_statistics(column.data_type, &unsorted);
     // All values when they are few; else those clearly more frequent than the average.
-    let few = long == 0 && common.len() <= TARGET && values.len() as f64 >= 2.0 * common.len() as f64;
-    let threshold = 1.25 * values.len() as f64 / common.len() as f64;
-    common.retain(|(value, count)| {
-        *count > 1 && (few || *count as f64 > threshold) && value.heap_bytes() <= MAX_KEPT_BYTES
-    });
-    common.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(b.0)));
-    common.truncate(TARGET);
-    let is_common: std::collections::HashSet<&Datum> = common.iter().map(|(value, _)| *value).collect();
-    values.retain(|value| !is_common.contains(value) && value.heap_bytes() <= MAX_KEPT_BYTES);
-    values.sort();
+    let few = long == 0 && groups.len() <= TARGET && unsorted.len() >= 2 * groups.len();
+    let threshold = if few { 1.0 } else { 1.25 * unsorted.len() as f64 / groups.len() as f64 };
+    let is_common = |number: &usize| groups[*number].len() as f64 > threshold && groups[*number][0].may_be_kept;
+    let mut common: Vec<usize> = (0..groups.len()).filter(is_common).collect();
+    common.sort_by_key(|number| Reverse(groups[*number].len()));
+    for number in common.into_iter().take(TARGET) {
+        let equal = std::mem::take(&mut groups[number]);
+        found.common.push((equal[0].value.clone(), equal.len() as f64 / total));
+    }
+    let values: Vec<&Datum> = groups.into_iter().flatten().filter(|own| own.may_be_kept).map(|own| own.value).collect();
     if values.len() >= 2 && values.first() != values.last() {
         let buckets = TARGET.min(values.len() - 1);
         found.histogram = (0..=buckets).map(|at| values[at * (values.len() - 1) / buckets].clone()).collect();
     }
-    found.common = common.into_iter().map(|(value, count)| (value.clone(), count as f64 / total)).collect();
     found
 }
 

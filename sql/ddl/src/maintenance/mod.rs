@@ -6,6 +6,7 @@ pub(crate) mod analyze_extended;
 pub(crate) mod automatic;
 pub(crate) mod fingerprint;
 mod sample;
+mod sorted_values;
 pub(crate) mod statistics;
 
 use std::sync::Arc;

@@ -48,20 +48,25 @@ pub(crate) struct Sample {
 impl Sample {
     /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
     /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
-    /// the probability `share`. `value_of` takes the number of a row.
-    pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
+    /// the probability `share`. `clustered` has the number of rows of each such value.
+    pub fn correction(&self, clustered: impl Iterator<Item = usize>) -> (f64, f64) {
         let (mut distinct, mut once, passed_over) = (0.0, 0.0, 1.0 - self.share);
-        let (mut numbers, mut within) = (0.., HashMap::<K, usize>::new());
-        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0) {
-            within.clear();
-            numbers.by_ref().take(leaf.len()).for_each(|row| *within.entry(value_of(row)).or_default() += 1);
-            for (_, rows) in within.iter().filter(|(value, rows)| **rows > 1 && counts.get(*value) == Some(*rows)) {
-                let rows = *rows as f64;
-                distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
-                once += rows * passed_over.powf(rows - 1.0);
-            }
+        for rows in clustered.map(|rows| rows as f64) {
+            distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
+            once += rows * passed_over.powf(rows - 1.0);
         }
         (distinct, once)
+    }
+
+    /// [`Sample::correction`] from the counts of all values. `value_of` takes the number of a row.
+    pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
+        let (mut numbers, mut within, mut clustered) = (0.., HashMap::<K, usize>::new(), Vec::new());
+        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0) {
+            numbers.by_ref().take(leaf.len()).for_each(|row| *within.entry(value_of(row)).or_default() += 1);
+            let only_here = within.drain().filter(|(value, rows)| *rows > 1 && counts.get(value) == Some(rows));
+            clustered.extend(only_here.map(|(_, rows)| rows));
+        }
+        self.correction(clustered.into_iter())
     }
 }
 
@@ -79,7 +84,7 @@ pub(super) fn sample_table(
     for source in sources {
         let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
         let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
-        let decoders = codec.all_decoders(&long);
+        let (decoders, mut row) = (codec.all_decoders(&long), Row::new());
         let (chosen, seen_before) = (choose_leaves(&statement, source.tree, share)?, seen);
         for ranges in chosen.ranges.chunks(work.context.manager.store().batch_pages()) {
             let mut leaves = KeyBatch::default();
@@ -104,7 +109,7 @@ pub(super) fn sample_table(
                     if !table.is_partitioned() {
                         fingerprint.offer(hash, cursor.key(), cursor.value());
                     }
-                    let mut row = Row::with_capacity(table.columns.len());
+                    row.clear();
                     decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
                     let row = positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at])));
                     // The rows of a whole tree are chosen one by one, as if each had a leaf of its own.

@@ -1,0 +1,92 @@
+//! The values of a sampled column in order. One sort gives ANALYZE both their frequencies and their histogram.
+//!
+//! The sort compares abbreviated keys, as PostgreSQL's does: reading a value itself is a miss of the processor's cache.
+
+use alluvium_types::Datum;
+
+use super::analyze::MAX_KEPT_BYTES;
+
+/// A value of a sample that is not NULL.
+pub(super) struct SampledValue<'a> {
+    key: u128,
+    /// Whether no other value has this key.
+    is_exact: bool,
+    pub value: &'a Datum,
+    /// The number of its row.
+    pub row: u32,
+    /// Whether it is narrow enough to be stored in statistics.
+    pub may_be_kept: bool,
+}
+
+impl<'a> SampledValue<'a> {
+    pub fn new(row: u32, value: &'a Datum) -> Self {
+        let (key, is_exact) = abbreviate(value);
+        Self { key, is_exact, value, row, may_be_kept: value.heap_bytes() <= MAX_KEPT_BYTES }
+    }
+}
+
+/// Sorts values of one type, and returns the groups of equal ones. Each keeps the order of its rows.
+pub(super) fn group<'v, 'a>(values: &'v mut [SampledValue<'a>]) -> Vec<&'v [SampledValue<'a>]> {
+    values.sort_by_key(|value| value.key);
+    for tied in values.chunk_by_mut(|a, b| a.key == b.key).filter(|tied| !tied[0].is_exact) {
+        tied.sort_by_key(|sampled| sampled.value);
+    }
+    values.chunk_by(|a, b| a.key == b.key && (a.is_exact || a.value == b.value)).collect()
+}
+
+/// A number that never falls as the value rises, and whether only equal values have it.
+fn abbreviate(value: &Datum) -> (u128, bool) {
+    let of_integer = |number: i64| (u128::from((number ^ i64::MIN).cast_unsigned()), true);
+    match value {
+        Datum::Bool(value) => of_integer(i64::from(*value)),
+        Datum::Date(days) => of_integer(i64::from(*days)),
+        Datum::Time(us) | Datum::Timestamp(us) | Datum::Timestamptz(us) => of_integer(*us),
+        Datum::Float4(number) => of_integer(float_rank(f64::from(*number))),
+        Datum::Float8(number) => of_integer(float_rank(*number)),
+        Datum::Uuid(bytes) => (u128::from_be_bytes(**bytes), true),
+        Datum::Text(text) => abbreviate_bytes(text.as_bytes()),
+        Datum::Bpchar(text) => abbreviate_bytes(text.trim_end_matches(' ').as_bytes()),
+        Datum::Bytea(bytes) => abbreviate_bytes(bytes),
+        other => other.as_i64().map_or((0, false), of_integer),
+    }
+}
+
+/// NaN is the greatest, and -0 equals 0.
+fn float_rank(number: f64) -> i64 {
+    let magnitude = if number.is_nan() { i64::MAX } else { number.abs().to_bits().cast_signed() };
+    if number < 0.0 { -magnitude } else { magnitude }
+}
+
+/// The first 15 bytes, and the length up to 16.
+fn abbreviate_bytes(bytes: &[u8]) -> (u128, bool) {
+    let (mut key, length) = ([0; 16], bytes.len().min(16));
+    key[..length].copy_from_slice(&bytes[..length]);
+    key[15] = length as u8;
+    (u128::from_be_bytes(key), length < 16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_those_of_a_plain_sort() {
+        let texts =
+            ["b", "", "0123456789abcdeg", "0123456789abcdefg", "0123456789abcde", "b ", "b", "0123456789abcdeg"];
+        let columns = [
+            texts.map(|text| Datum::Text(text.into())),
+            texts.map(|text| Datum::Bpchar(text.into())),
+            texts.map(|text| Datum::Citext(text.into())),
+            [0.0, f64::NAN, -1.5, -0.0, f64::INFINITY, -f64::NAN, -2.0, 1e-300].map(Datum::Float8),
+            [0, i64::MAX, -1, i64::MIN, 1, 0, -1, 7].map(Datum::Int8),
+        ];
+        for column in &columns {
+            let mut values: Vec<_> = (0..).zip(column).map(|(row, value)| SampledValue::new(row, value)).collect();
+            let rows_of = |equal: &[SampledValue<'_>]| equal.iter().map(|value| value.row as usize).collect::<Vec<_>>();
+            let found: Vec<Vec<usize>> = group(&mut values).into_iter().map(rows_of).collect();
+            let mut rows: Vec<usize> = (0..column.len()).collect();
+            rows.sort_by_key(|row| &column[*row]);
+            assert_eq!(found, rows.chunk_by(|a, b| column[*a] == column[*b]).collect::<Vec<_>>(), "{column:?}");
+        }
+    }
+}
