@@ -26,6 +26,22 @@ struct Entry {
     written: WrittenRows,
     manual: AnalyzeRuns,
     automatic: AnalyzeRuns,
+    copy: Option<RowCopy>,
+}
+
+/// The last copy of a table's unchanged rows to another tree.
+struct RowCopy {
+    from: TreeId,
+    /// The count of that tree.
+    written: u64,
+    /// The new tree, and the table's truncations and rewrites. They never match if the copy is rolled back.
+    to: (TreeId, u64, u64),
+    rows: u64,
+}
+
+/// The copy that has filled a table's present tree.
+fn copy_into<'e>(table: &Table, tables: Option<&'e HashMap<Oid, Entry>>) -> Option<&'e RowCopy> {
+    tables?.get(&table.oid)?.copy.as_ref().filter(|copy| copy.to == (table.tree, table.truncations, table.rewrites))
 }
 
 /// The entries by database and table.
@@ -33,27 +49,51 @@ struct Entry {
 pub struct Analyses(Mutex<HashMap<Oid, HashMap<Oid, Entry>>>);
 
 impl Analyses {
-    /// Records a run that has ended at `now_us`. Entries of dropped objects are removed before their map grows.
+    /// Records a run that has ended at `now_us`.
     pub fn record(&self, catalog: &Catalog, table: Oid, written: WrittenRows, is_automatic: bool, now_us: i64) {
+        self.update(catalog, table, |entry| {
+            entry.written = written;
+            let runs = if is_automatic { &mut entry.automatic } else { &mut entry.manual };
+            *runs = AnalyzeRuns { count: runs.count + 1, last_us: Some(now_us) };
+        });
+    }
+
+    /// Records that the committed rows of a locked table have been copied to the tree `to`. They do not count as changed.
+    pub fn record_copy(&self, catalog: &Catalog, table: &Table, to: TreeId, rows: u64, store: &dyn Store) {
+        let (written, to) = (store.written_rows(table.tree), (to, table.truncations, table.rewrites));
+        self.update(catalog, table.oid, |entry| entry.copy = Some(RowCopy { from: table.tree, written, to, rows }));
+    }
+
+    /// The tree that a table's rows were copied from, or else its own.
+    pub fn original_tree(&self, table: &Table, catalog: &Catalog) -> TreeId {
+        copy_into(table, self.0.lock().get(&catalog.database_oid())).map_or(table.tree, |copy| copy.from)
+    }
+
+    /// Entries of dropped objects are removed before their map grows.
+    fn update(&self, catalog: &Catalog, table: Oid, change: impl FnOnce(&mut Entry)) {
         let mut databases = self.0.lock();
         databases.retain(|database, _| catalog.database(*database).is_some());
         let tables = databases.entry(catalog.database_oid()).or_default();
         if tables.len() == tables.capacity() {
             tables.retain(|table, _| catalog.table(*table).is_some());
         }
-        let entry = tables.entry(table).or_default();
-        entry.written = written;
-        let runs = if is_automatic { &mut entry.automatic } else { &mut entry.manual };
-        *runs = AnalyzeRuns { count: runs.count + 1, last_us: Some(now_us) };
+        change(tables.entry(table).or_default());
     }
 
     /// The state of a table.
     pub fn of(&self, table: &Table, catalog: &Catalog, store: &dyn Store) -> TableAnalyses {
         let (databases, none) = (self.0.lock(), Entry::default());
-        let entry = databases.get(&catalog.database_oid()).and_then(|tables| tables.get(&table.oid)).unwrap_or(&none);
+        let tables = databases.get(&catalog.database_oid());
+        let entry = tables.and_then(|tables| tables.get(&table.oid)).unwrap_or(&none);
         let changed = |sampled: &Table| {
-            let before = entry.written.0.get(&(sampled.tree, sampled.truncations));
-            store.written_rows(sampled.tree).saturating_sub(before.copied().unwrap_or(0))
+            let before = |tree: TreeId| entry.written.0.get(&(tree, sampled.truncations)).copied();
+            let written = store.written_rows(sampled.tree);
+            match (before(sampled.tree), copy_into(sampled, tables)) {
+                (None, Some(copy)) => {
+                    copy.written.saturating_sub(before(copy.from).unwrap_or(0)) + written.saturating_sub(copy.rows)
+                }
+                (analyzed, _) => written.saturating_sub(analyzed.unwrap_or(0)),
+            }
         };
         let changed_rows = catalog.sampled_tables(table).into_iter().map(changed).sum();
         TableAnalyses { changed_rows, manual: entry.manual, automatic: entry.automatic }

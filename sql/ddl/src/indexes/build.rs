@@ -153,7 +153,7 @@ impl DdlTransaction<'_> {
 
     /// Writes rows of `old` into the trees of `new`, which this transaction has made and which are empty.
     /// `source` gives every row of `old`, with its old key and its new values, in the order of the old keys, and as it is
-    /// stored if it may stay so: then long values need not be read. Gives up at the first duplicate key.
+    /// stored if it may stay so: then only the values of keys and indexes are needed. Gives up at the first duplicate key.
     pub fn rewrite(&self, old: &Table, new: &Arc<Table>, source: impl FnOnce(EachRow<'_>) -> Result<()>) -> Result<()> {
         let access = TableAccess::new(new, self.context.eval);
         let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
@@ -166,7 +166,9 @@ impl DdlTransaction<'_> {
         let mut last_id = 0u64;
         let mut out_of_line = OutOfLineLoader::default();
         source(&mut |old_key, row, stored| {
-            alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
+            if stored.is_none() {
+                alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
+            }
             key.clear();
             value.clear();
             if !access.primary_key(row, &mut key)? {

@@ -9,7 +9,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{BulkPush, Direction, KeyRange};
 use alluvium_catalog::Table;
 use alluvium_executor::table::TableAccess;
-use alluvium_planner::stored::needed_for_changes;
+use alluvium_planner::stored::index_reads;
 use alluvium_types::{Datum, Row};
 
 use crate::transaction::DdlTransaction;
@@ -17,23 +17,49 @@ use crate::transaction::DdlTransaction;
 impl DdlTransaction<'_> {
     /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The
     /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
-    /// snapshot.
+    /// snapshot. The columns of the new key have been checked for NULLs.
     pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
+        let (transaction, manager) = (self.context.transaction, self.context.manager);
         let access = TableAccess::new(new, self.context.eval);
-        if !new.indexes.is_empty() || !self.is_in_order(old, &access)? {
-            // Rows stay as they are: only what belongs to a key is asked for.
-            let long = new.columns.iter().enumerate().filter(|(_, column)| column.may_be_long());
-            let unread: Vec<usize> =
-                long.map(|(at, _)| at).filter(|at| !needed_for_changes(new, *at, self.context.eval)).collect();
-            let decoders = access.codec().all_decoders(&unread);
-            return self.rewrite(old, new, |visit| self.for_each_decoded(old, &decoders, visit));
+        let rows = match new.indexes.is_empty() && self.is_in_order(old, &access)? {
+            true => self.copy_in_order(old, &access)?,
+            false => self.copy_sorted(old, &access)?,
+        };
+        // The transaction's own writes are counted only as rows of the new tree.
+        if !transaction.is_own_tree(old.tree) && !transaction.has_written_to(old.tree) {
+            manager.analyses().record_copy(&self.catalog, old, new.tree, rows, &**manager.store());
         }
-        let mut loader = self.context.transaction.bulk_load(new.tree)?;
-        self.for_each_key(old, &access, |key, value| match loader.push(key, value)? {
-            BulkPush::Added => Ok(true),
-            BulkPush::OutOfOrder => Err(SqlError::internal("a locked table changed while its rows were copied")),
+        Ok(())
+    }
+
+    /// Copies rows that have the new order, and returns their number.
+    fn copy_in_order(&self, old: &Table, access: &TableAccess) -> Result<u64> {
+        let (mut loader, mut rows) = (self.context.transaction.bulk_load(access.tree())?, 0);
+        self.for_each_key(old, access, |key, value| {
+            rows += 1;
+            match loader.push(key, value)? {
+                BulkPush::Added => Ok(true),
+                BulkPush::OutOfOrder => Err(SqlError::internal("a locked table changed while its rows were copied")),
+            }
         })?;
-        loader.finish()
+        loader.finish().map(|()| rows)
+    }
+
+    /// Sorts the rows, builds their indexes, and returns their number. Only the columns of keys and indexes are decoded.
+    fn copy_sorted(&self, old: &Table, access: &TableAccess) -> Result<u64> {
+        let (new, mut rows) = (access.table(), 0);
+        let is_read = |at: &usize| {
+            access.key_columns().iter().any(|key| key.column == *at)
+                || new.indexes.iter().any(|index| index_reads(index, new, *at, self.context.eval))
+        };
+        let decoders = access.codec().decoders(&(0..new.columns.len()).filter(is_read).collect::<Vec<_>>(), &[]);
+        self.rewrite(old, new, |visit| {
+            self.for_each_decoded(old, &decoders, &mut |key, row, stored| {
+                rows += 1;
+                visit(key, row, stored)
+            })
+        })?;
+        Ok(rows)
     }
 
     /// Whether the rows come in the order of the new key, which is then also unique and nowhere NULL.

@@ -148,7 +148,8 @@ impl Survey<'_> {
     fn digest_of_trees(&self, table: &Table) -> u64 {
         let mut hasher = DefaultHasher::new();
         for sampled in self.catalog.sampled_tables(table) {
-            (sampled.tree, sampled.truncations).hash(&mut hasher);
+            let tree = self.server.catalogs.analyses().original_tree(sampled, self.catalog);
+            (tree, sampled.truncations).hash(&mut hasher);
         }
         hasher.finish()
     }

@@ -165,6 +165,25 @@ fn posting_lists_are_shared_by_writers_and_purged_beside_them() {
 }
 
 #[test]
+fn a_new_primary_key_changes_no_rows() {
+    for (ddl, stored) in [
+        ("ALTER TABLE p ADD PRIMARY KEY (a)", 0),
+        ("ALTER TABLE c ADD PRIMARY KEY (b)", 0),
+        ("BEGIN; ALTER TABLE c ADD PRIMARY KEY (a); ROLLBACK", 0),
+        ("BEGIN; UPDATE c SET b = 0; ALTER TABLE c ADD PRIMARY KEY (a); COMMIT", 2),
+        ("BEGIN; UPDATE c SET b = 0; COMMIT; ALTER TABLE c ADD PRIMARY KEY (a)", 2),
+    ] {
+        let mut world = World::new("CREATE TABLE p (a int, b int) PARTITION BY LIST (a)");
+        world.run("CREATE TABLE c PARTITION OF p DEFAULT; INSERT INTO p SELECT n, -n FROM generate_series(1, 500) n");
+        assert_eq!(world.pass(3), [2, 0, 0]);
+        world.run(ddl);
+        assert_eq!(world.pass(5), [stored, 0, 0], "{ddl}");
+        world.run("DELETE FROM p WHERE a > 300");
+        assert_eq!(world.pass(5), [2, 0, 0], "{ddl}");
+    }
+}
+
+#[test]
 fn no_lock_is_awaited() {
     let mut world = World::new(TABLE);
     world.run("BEGIN; DROP TABLE t");
