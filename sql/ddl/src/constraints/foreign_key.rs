@@ -13,6 +13,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Row};
 
 use super::key_columns::{MAX_KEY_COLUMNS, names};
+use super::seen_keys::SeenKeys;
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 
 /// A FOREIGN KEY as written.
@@ -254,8 +255,7 @@ impl DdlTransaction<'_> {
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
         // Both tables are read at one snapshot, which shows the keys that this statement has built.
         self.next_step_at_newest()?;
-        // Neighbouring rows often refer to the same key.
-        let (mut last, statement) = (Wanted::Nothing, self.statement());
+        let (mut seen, statement) = (SeenKeys::new(self.context.work_mem_bytes), self.statement());
         let (eval, store) = (self.context.eval, &**self.context.manager.store());
         let check = |references: &mut Vec<(Wanted, Row)>| {
             let mut places = Vec::with_capacity(references.len());
@@ -282,13 +282,12 @@ impl DdlTransaction<'_> {
         let (mut window, mut batch, mut references) = (Window::new(false), 1, Vec::new());
         self.for_each_row(table, &constraint.columns, |_, row| {
             let wanted = access.wanted(row, eval)?;
-            if wanted == Wanted::Nothing || wanted == last {
+            if wanted == Wanted::Nothing || matches!(&wanted, Wanted::Key(key) if !seen.insert(key)) {
                 return Ok(());
             }
             if references.is_empty() {
                 batch = window.advance(store).unwrap_or(1);
             }
-            last = wanted.clone();
             references.push((wanted, row.to_vec()));
             if references.len() < batch { Ok(()) } else { check(&mut references) }
         })?;

@@ -5,4 +5,5 @@ pub(crate) mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod invalidate;
 pub(crate) mod key_columns;
+mod seen_keys;
 pub(crate) mod using_index;

@@ -99,10 +99,16 @@ impl TableAccess {
 
     /// Appends the row's key by its primary key, as it is stored; false when the table has none and the key is a row id.
     pub fn primary_key(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<bool> {
+        self.primary_key_of(|column| &row[column], out)
+    }
+
+    /// [`TableAccess::primary_key`] of a row whose values are given by their positions.
+    #[inline]
+    pub(super) fn primary_key_of<'v>(&self, value: impl Fn(usize) -> &'v Datum, out: &mut Vec<u8>) -> Result<bool> {
         let Some(primary) = &self.table.primary_key else { return Ok(false) };
         let start = out.len();
         for column in &self.key {
-            encode_key(&row[column.column], column.data_type, column.order, out)?;
+            encode_key(value(column.column), column.data_type, column.order, out)?;
         }
         if out.len() - start > MAX_KEY_BYTES {
             let full = out.split_off(start);

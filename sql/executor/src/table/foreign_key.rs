@@ -154,6 +154,14 @@ impl ForeignKeyAccess {
 
     /// The referenced key of these values of the referenced columns; `None` when one is NULL.
     pub fn key_of_values(&self, values: &[Datum]) -> Result<Option<Vec<u8>>> {
+        if self.key == UniqueKey::Primary {
+            let value = |column: usize| {
+                let at = self.constraint.parent_columns.iter().position(|own| *own == column);
+                &values[at.expect("a foreign key refers to all columns of its key")]
+            };
+            let mut key = Vec::with_capacity(32);
+            return Ok(self.parent.primary_key_of(value, &mut key)?.then_some(key));
+        }
         let mut row: Row = vec![Datum::Null; self.parent().columns.len()];
         for (column, value) in self.constraint.parent_columns.iter().zip(values) {
             row[*column] = value.clone();
