@@ -447,6 +447,9 @@ enum Moment {
 }
 
 fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
+    if let Some(moment) = plain_moment(text) {
+        return Ok(moment);
+    }
     let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
     let fields = Fields::read(&tokens, context.formats.now().date_order, false)?;
     if matches!(fields.special, Some(Special::Now | Special::Day(_))) {
@@ -538,6 +541,33 @@ fn plain_date(text: &str) -> Option<i32> {
     valid.then(|| days_from_civil(year, month, day) as i32)
 }
 
+/// The form of the ISO output, `YYYY-MM-DD HH:MM:SS[.ffffff][+HH[:MM]]`, without tokens.
+fn plain_moment(text: &str) -> Option<Moment> {
+    let days = i64::from(plain_date(text.get(..10)?)?);
+    let (clock, mut rest) = text.as_bytes()[10..].split_first_chunk::<9>()?;
+    let [b' ' | b'T', h1, h2, b':', m1, m2, b':', s1, s2] = *clock else { return None };
+    let below = |limit: i32, digits: &[u8]| {
+        let add = |sum: i32, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i32::from(byte - b'0'));
+        digits.iter().try_fold(0, add).filter(|number| *number < limit)
+    };
+    let seconds = below(24, &[h1, h2])? * 3600 + below(60, &[m1, m2])? * 60 + below(60, &[s1, s2])?;
+    let mut time_us = i64::from(seconds) * SECOND_US;
+    if let [b'.', b'0'..=b'9', ..] = rest {
+        let digits = rest[1..].iter().take(6).take_while(|byte| byte.is_ascii_digit()).count();
+        time_us += i64::from(below(1_000_000, &rest[1..=digits])? * 10_i32.pow(6 - digits as u32));
+        rest = &rest[1 + digits..];
+    }
+    let offset = match *rest {
+        [] => None,
+        [b'Z'] => Some(0),
+        [b'+' | b'-', h1, h2] => Some(below(16, &[h1, h2])? * 3600),
+        [b'+' | b'-', h1, h2, b':', m1, m2] => Some(below(16, &[h1, h2])? * 3600 + below(60, &[m1, m2])? * 60),
+        _ => return None,
+    };
+    let zone = offset.map(|seconds| Zone::Offset(if rest[0] == b'-' { -seconds } else { seconds }));
+    Some(Moment::Local { days, time_us, zone })
+}
+
 /// Reads a time of day with its zone, given as seconds west of Greenwich. Without one it is of the session's zone, on
 /// the date that stands there or today.
 pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
@@ -610,4 +640,24 @@ pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
         within_day(fields.time()?)
     };
     read().map_err(|problem| problem.error(text, "time"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plain_form_is_read_as_its_tokens_are() {
+        let context = EvalContext::detached();
+        assert!(plain_moment("2024-02-29 23:59:59.5-03:30").is_some());
+        for start in ["2024-02-29 23:59:59", "0001-01-01T00:00:00", "2023-02-29 01:02:03", "2024-01-01 24:00:01"] {
+            for fraction in ["", ".", ".05", ".123456", ".9999995"] {
+                for zone in ["", "Z", "+00", "-03:30", "+15:59", "+16", "-01:60", "+01:02:03", "+01 BC"] {
+                    let read =
+                        |blank: &str| parse_timestamptz(&format!("{blank}{start}{fraction}{zone}"), &context).ok();
+                    assert_eq!(read(""), read(" "), "{start}{fraction}{zone}");
+                }
+            }
+        }
+    }
 }
