@@ -114,6 +114,11 @@ impl BatchEncoder {
         self.open_part();
     }
 
+    /// Makes room for records of so many bytes, so that the buffer is not copied as it grows.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.buffer.reserve(bytes + (bytes / self.part_limit_bytes + 1) * HEADER_BYTES);
+    }
+
     /// Adds a record to the open batch.
     pub fn push(&mut self, page: PageNo, op: &RedoOp<'_>) {
         let before = self.buffer.len();

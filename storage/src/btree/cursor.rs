@@ -245,6 +245,9 @@ impl<R: PageReader> Cursor<R> {
             drop(page);
             self.path.push((number, slot));
             self.descend_from(child, level, |page| if forward { 0 } else { page.slot_count() - 1 })?;
+            if let Some(leaf) = self.leaf.as_ref().filter(|_| self.read_ahead.is_long()) {
+                leaf.prefetch_entries();
+            }
             return Ok(true);
         }
         Ok(false)

@@ -17,8 +17,8 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{
     BODY_BYTES, EntryBytes, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Page, common_prefix_len,
 };
+use crate::record::RedoOp;
 use crate::record::redo::redo;
-use crate::record::{EntryRun, RedoOp, put_entry};
 
 /// Where page numbers come from and finished pages go.
 pub trait BulkSink {
@@ -221,22 +221,19 @@ impl Level {
         self.entries.push(Pending { start, key_len: key.len(), value_len: value.len(), out_of_line });
     }
 
-    /// The page as it would stand.
+    /// The page as it would stand. Its structure is checked when its image is applied.
     fn page(&self, tree: TreeId) -> Result<Box<Page>, TreeError> {
         let keys = self.entries.get(self.first_key()..).unwrap_or_default();
         let prefix = keys.first().map_or(&[][..], |first| &self.key(first)[..self.prefix_len]);
-        let mut run = Vec::with_capacity(BODY_BYTES);
+        assert!(self.used_bytes <= BODY_BYTES, "entries of {} bytes do not fit a page", self.used_bytes);
+        let mut page = Page::unused();
+        redo(&mut page, &RedoOp::Format { level: self.level, flags: 0, tree, prefix }).map_err(unsuited)?;
         for (number, entry) in self.entries.iter().enumerate() {
             let suffix = if number < self.first_key() { &[][..] } else { &self.key(entry)[prefix.len()..] };
             let value_start = entry.start + entry.key_len;
             let value = &self.bytes[value_start..value_start + entry.value_len];
-            put_entry(&mut run, EntryBytes { suffix, value, out_of_line: entry.out_of_line });
+            page.push_last(EntryBytes { suffix, value, out_of_line: entry.out_of_line });
         }
-        let mut page = Page::unused();
-        let format = RedoOp::Format { level: self.level, flags: 0, tree, prefix };
-        redo(&mut page, &format).map_err(unsuited)?;
-        let entries = EntryRun::new(self.entries.len(), &run);
-        redo(&mut page, &RedoOp::InsertRun { slot: 0, entries }).map_err(unsuited)?;
         Ok(page)
     }
 

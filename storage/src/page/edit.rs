@@ -1,4 +1,4 @@
-//! Modification of slotted pages. Used by [`crate::record::redo`] alone, by writers and replay alike.
+//! Modification of slotted pages. Used by [`crate::record::redo`] for writers and replay alike, and for the images of bulk loads.
 //!
 //! Every operation is a function of the page's bytes and its arguments, checks its arguments before the
 //! first change, and leaves a page on which [`Page::check`] succeeds. Room is made by compaction where it
@@ -237,7 +237,7 @@ impl Page {
     }
 
     /// Appends an entry that is known to fit and to be in order.
-    fn push_last(&mut self, entry: EntryBytes<'_>) {
+    pub(crate) fn push_last(&mut self, entry: EntryBytes<'_>) {
         let offset = self.push_heap(entry);
         let count = self.slot_count();
         self.put_u16(SLOTS, count + 1);

@@ -19,6 +19,7 @@
 
 use std::cmp::Ordering;
 
+use super::prefetch::prefetch;
 use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, Page, PageKind, SLOTS};
 use crate::ids::PageNo;
 
@@ -215,6 +216,13 @@ impl Page {
         let slot = self.slot(slot);
         out.extend_from_slice(&slot.head.to_be_bytes()[..slot.suffix_len.min(HEAD_BYTES)]);
         out.extend_from_slice(self.tail(slot));
+    }
+
+    /// Tells the processor that all entries are about to be read, so that their cache misses overlap.
+    pub(crate) fn prefetch_entries(&self) {
+        for slot in self.slots() {
+            prefetch(&self.bytes()[Slot::decode(*slot).offset]);
+        }
     }
 
     /// The value of a slot. Leaves only.

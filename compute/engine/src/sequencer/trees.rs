@@ -139,6 +139,7 @@ impl Sequencer {
                 alluvium_base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}"))
             })?;
         let (_, lsn) = self.upkeep_batch(|writer| {
+            writer.reserve(records.iter().map(Vec::len).sum());
             for record in &decoded {
                 writer.apply(record.page, &record.op)?;
             }

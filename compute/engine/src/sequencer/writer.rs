@@ -38,6 +38,11 @@ impl<'a> BatchWriter<'a> {
         Self { cache, encoder, changes, freed, applying, copies, guard }
     }
 
+    /// See [`BatchEncoder::reserve`].
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.encoder.reserve(bytes);
+    }
+
     /// Makes a copy of a page's current version the new one, and logs the records that were applied to it.
     pub(super) fn install(&mut self, copy: &mut CopiedPage, ops: &[RedoOp<'_>]) {
         let page = copy.page;
