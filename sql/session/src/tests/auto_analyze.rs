@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use alluvium_base::store::{Interrupt, Store};
+use alluvium_base::store::{Direction, Interrupt, KeyRange, Store};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
 use alluvium_ddl::{gather_statistics, store_statistics};
@@ -146,18 +146,20 @@ fn posting_lists_are_shared_by_writers_and_purged_beside_them() {
     let (store, tree) = (world.store.clone(), table(&world.catalog(), "t").unwrap().indexes[0].tree());
     let stored_keys = || {
         let transaction = store.begin(Default::default(), Arc::new(Interrupt::of_process(1))).unwrap();
-        transaction.estimated_rows(tree).unwrap().unwrap()
+        let statement = transaction.begin_query().unwrap();
+        let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward).unwrap();
+        std::iter::from_fn(|| cursor.advance().unwrap().then_some(())).count()
     };
-    assert!(stored_keys() < 10.0);
+    assert!(stored_keys() < 10);
     let odd = "SET enable_seqscan = off; SELECT count(*) FROM t WHERE ARRAY[b % 2, 7] @> '{1, 7}'";
     let mut other = connect(&world.server);
     query(&mut other, "BEGIN ISOLATION LEVEL REPEATABLE READ");
     assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 101"), "DELETE 1");
     world.run("DELETE FROM t WHERE a <= 100; UPDATE t SET b = 0 WHERE a = 103; INSERT INTO t VALUES (1, 1)");
-    assert!(stored_keys() > 200.0);
+    assert!(stored_keys() > 200);
     assert_eq!(world.run(odd), "200 SELECT 1");
     assert_eq!(world.pass(62)[2], 0);
-    assert!(stored_keys() < 13.0);
+    assert!(stored_keys() < 13);
     assert_eq!(query(&mut other, odd), "249 SELECT 1");
     assert_eq!(query(&mut other, "COMMIT"), "COMMIT");
     assert_eq!(world.run(odd), "199 SELECT 1");
