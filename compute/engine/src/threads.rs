@@ -63,6 +63,14 @@ pub(crate) fn wait_for<T>(wake: &Condvar, guard: &mut MutexGuard<'_, T>, longest
     }
 }
 
+/// Waits until notified. A scheduled thread gets no notification, and returns within `poll`.
+pub(crate) fn wait<T>(wake: &Condvar, guard: &mut MutexGuard<'_, T>, poll: Duration) {
+    match scheduler() {
+        Some(scheduler) => MutexGuard::unlocked(guard, || scheduler.pause(poll)),
+        None => wake.wait(guard),
+    }
+}
+
 /// A thread of the engine's own.
 pub(crate) struct Thread(Option<std::thread::JoinHandle<()>>);
 

@@ -16,7 +16,7 @@ use crate::transaction::snapshot::Snapshot;
 
 /// The pause between two updates of the row.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The longest wait for work. A simulated thread is not notified.
+/// The pause between a simulated thread's checks for work.
 const IDLE: Duration = Duration::from_secs(1);
 /// The updates without progress after which overlapping writers are interrupted by a turn.
 pub(super) const STALLED_UPDATES: u32 = 20;
@@ -75,11 +75,11 @@ impl Tracker {
     fn wait_for_update(&self) -> bool {
         let mut state = self.state.lock();
         while !state.publication.is_stopped {
-            let has_work = state.publication.exists() || state.publication.is_inherited;
-            threads::wait_for(&self.wake_publisher, &mut state, if has_work { INTERVAL } else { IDLE });
-            if has_work {
+            if state.publication.exists() || state.publication.is_inherited {
+                threads::wait_for(&self.wake_publisher, &mut state, INTERVAL);
                 break;
             }
+            threads::wait(&self.wake_publisher, &mut state, IDLE);
         }
         !state.publication.is_stopped
     }
