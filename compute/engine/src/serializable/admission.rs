@@ -3,6 +3,8 @@
 //! A long transaction can be the pivot between short ones in every attempt. After some failures in a row, the next transaction of its
 //! session gets a turn: new writers wait before their snapshots, and it takes its own when the running ones have ended. It then has no
 //! conflict out, and cannot fail. These waits are unknown to deadlock detection, so they end after a time.
+//!
+//! Any role can fail on purpose, so all turns together get only a share of the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +19,8 @@ pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
 const TURN_ATTEMPTS: u32 = 4;
 pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(100);
 pub(super) const LONGEST_TURN: Duration = Duration::from_secs(10);
+/// Turns take one part in so many of the time. They may be ahead of that share by [`LONGEST_TURN`] when one begins.
+pub(super) const TIME_SHARE: u32 = 4;
 /// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
 pub(super) const SESSION_LIMIT: usize = 16_384;
 
@@ -34,6 +38,8 @@ pub(super) struct Admission {
     /// The holder of the turn, and its end.
     turn: Option<(MemberId, Instant)>,
     is_requested: bool,
+    /// The time at which the turns so far are within their share.
+    repaid_at: Option<Instant>,
 }
 
 impl Admission {
@@ -52,6 +58,16 @@ impl Admission {
         self.turn.is_some_and(|(_, end)| now < end)
     }
 
+    /// Whether the session must wait, for the end of a turn or for its own.
+    pub(super) fn must_wait(&self, process: u32, now: Instant) -> bool {
+        self.is_closed(now) || self.is_exhausted(now) && self.is_starving(process)
+    }
+
+    /// Whether turns have used up their share of the time.
+    fn is_exhausted(&self, now: Instant) -> bool {
+        self.repaid_at.is_some_and(|at| at > now + LONGEST_TURN)
+    }
+
     /// Gives the next writer a short turn, whose snapshot is a safe one.
     pub(super) fn request_turn(&mut self) {
         self.is_requested = true;
@@ -59,18 +75,24 @@ impl Admission {
 
     /// Begins a turn if one is due, and returns its length.
     pub(super) fn begin_turn(&mut self, id: MemberId, process: u32, now: Instant) -> Option<Duration> {
-        if self.is_closed(now) || !(self.is_requested || self.is_starving(process)) {
+        if self.is_closed(now) || self.is_exhausted(now) || !(self.is_requested || self.is_starving(process)) {
             return None;
         }
         let earned = if self.is_starving(process) { self.failures.remove(&process) } else { None };
         let length = (earned.unwrap_or_default().longest * TURN_ATTEMPTS).clamp(SHORTEST_TURN, LONGEST_TURN);
         (self.turn, self.is_requested) = (Some((id, now + length)), false);
+        self.repaid_at = Some(self.repaid_at.unwrap_or(now).max(now) + length * TIME_SHARE);
         Some(length)
     }
 
     /// Notes the end of a transaction, with its duration if it failed. Returns whether it held the turn.
     pub(super) fn end(&mut self, id: MemberId, process: u32, failed_after: Option<Duration>) -> bool {
-        let held_turn = self.turn.take_if(|(holder, _)| *holder == id).is_some();
+        let turn = self.turn.take_if(|(holder, _)| *holder == id);
+        if let Some((_, end)) = turn {
+            let unused = end.saturating_duration_since(Instant::now());
+            self.repaid_at = self.repaid_at.map(|at| at - unused * TIME_SHARE);
+        }
+        let held_turn = turn.is_some();
         // Process 0 is no session. A turn's duration may include its client's waits for that very turn.
         match failed_after.filter(|_| process != 0 && !held_turn) {
             Some(duration) => {

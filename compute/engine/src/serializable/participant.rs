@@ -55,7 +55,7 @@ impl Participant {
             let now = Instant::now();
             let takes_turns = role == Role::Writer || state.admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
-                if state.admission.is_closed(now) && now < asked_at + LONGEST_TURN {
+                if state.admission.must_wait(self.process, now) && now < asked_at + LONGEST_TURN {
                     has_waited = true;
                     return None;
                 }

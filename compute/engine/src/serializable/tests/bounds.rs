@@ -10,7 +10,9 @@ use tokio::time::Instant;
 
 use super::rows;
 use crate::log::positions::Positions;
-use crate::serializable::admission::{Admission, FAILURES_BEFORE_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN};
+use crate::serializable::admission::{
+    Admission, FAILURES_BEFORE_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN, TIME_SHARE,
+};
 use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
 use crate::serializable::key_map::KeyMap;
@@ -115,6 +117,25 @@ fn turns_are_earned_and_end() {
     }
     (0..=SESSION_LIMIT as u32).for_each(|process| _ = admission.end(id, process + 1, Some(Duration::ZERO)));
     assert!(!admission.is_retry(1) && admission.is_retry(2));
+}
+
+#[test]
+fn turns_get_a_share_of_the_time() {
+    let (mut admission, holder, start) = (Admission::default(), MemberId(1), Instant::now());
+    let earn = |admission: &mut Admission, now: Instant| {
+        (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(MemberId(2), 1, Some(LONGEST_TURN)));
+        admission.begin_turn(holder, 1, now).is_some()
+    };
+    for _ in 0..3 {
+        assert!(earn(&mut admission, Instant::now()) && admission.end(holder, 1, None), "unused time is free");
+    }
+    let mut turns = 0;
+    for now in (1..=10 * TIME_SHARE).map(|step| start + LONGEST_TURN * step) {
+        let has_turn = earn(&mut admission, now);
+        assert_eq!((admission.must_wait(1, now), admission.must_wait(2, now)), (true, has_turn));
+        turns += u32::from(has_turn);
+    }
+    assert_eq!(turns, 11);
 }
 
 #[test]
