@@ -122,6 +122,10 @@ async fn a_build_ends_although_a_writer_is_always_open() {
                 run(&reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL enable_seqscan = off").await;
                 run(&other, "UPDATE t SET code = code + 100000 WHERE id = 50").await;
                 run(&reader, "SELECT FROM parent").await;
+                // A key that the index does not have yet passes from one row to another.
+                run(&other, "UPDATE t SET code = code + 20000 WHERE id = 61").await;
+                run(next, "UPDATE t SET code = id - 60 + (SELECT code FROM t WHERE id = 61) WHERE id IN (60, 61)")
+                    .await;
                 run(next, &format!("UPDATE t SET code = 101 WHERE id = 100 AND {has_duplicate}")).await;
             }
             run(ending, "COMMIT").await;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::codec::{RowCodec, check_key_length, version_of};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
-use super::index::{Entry, IndexAccess};
+use super::index::{Entry, IndexAccess, indexed_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::out_of_line::OutOfLineValues;
 use super::write_context::WriteContext;
@@ -240,7 +240,7 @@ impl TableAccess {
     }
 
     /// Locks the keys of unique indexes that a row gives up or gets, until it meets one that another row has.
-    /// An unchecked index counts too: an entry that is written too early would be deleted by the row that gives up its key.
+    /// An unchecked index counts too, as far as it has the entries: see [`TableAccess::is_taken_over`].
     fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
         for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
             let is_same =
@@ -382,9 +382,29 @@ impl TableAccess {
         match stands {
             Entry::Absent => return Ok(()),
             Entry::Shared | Entry::SharedAbbreviated => {}
-            Entry::Exclusive => self.lock(context, index.tree(), entry)?,
+            Entry::Exclusive => {
+                self.lock(context, index.tree(), entry)?;
+                if index.index().is_unchecked() && self.is_taken_over(context, index, entry)? {
+                    return Ok(());
+                }
+            }
         }
         context.statement.delete(index.tree(), entry)
+    }
+
+    /// Whether this transaction has given a unique key to another row before its old row, which has just been replaced or deleted,
+    /// gave it up. An unchecked index may lag behind its table, so the key may have seemed free.
+    #[cold]
+    fn is_taken_over(&self, context: WriteContext<'_>, index: &IndexAccess, entry: &[u8]) -> Result<bool> {
+        let statement = context.statement;
+        let Some(value) = statement.get_latest(index.tree(), entry)? else { return Ok(false) };
+        let row_key = index.row_key(entry, &value)?;
+        let Some(stored) = statement.get_latest(self.table.tree, row_key)? else { return Ok(false) };
+        if version_of(&stored)?.writer != self.new_version(context.eval)?.writer {
+            return Ok(false);
+        }
+        let (row, mut key) = (indexed_columns(index, &self.table, &stored, statement)?, Vec::new());
+        Ok(index.entry_key(context.eval, &row, row_key, &mut key)? == Entry::Exclusive && key == entry)
     }
 
     fn insert_entry(&self, context: WriteContext<'_>, position: usize, row: &[Datum], row_key: &[u8]) -> Result<()> {
