@@ -162,9 +162,10 @@ async fn an_index_is_rebuilt_and_dropped_although_a_writer_is_always_open() {
     let (writers, other) = ([program.connect().await, program.connect().await], program.connect().await);
     run(&other, TABLES).await;
     run(&other, "CREATE UNIQUE INDEX i ON t (code); CREATE INDEX j ON t (p, code)").await;
+    run(&other, "CREATE INDEX k ON t USING gin ((ARRAY[p, code]))").await;
     let write =
         |turn: usize| format!("BEGIN; SET LOCAL lock_timeout = '5s'; UPDATE t SET code = -code WHERE id = {turn}");
-    for (step, indexes) in [("REINDEX TABLE CONCURRENTLY t", 3), ("DROP INDEX CONCURRENTLY i", 2)] {
+    for (step, indexes) in [("REINDEX TABLE CONCURRENTLY t", 4), ("DROP INDEX CONCURRENTLY i", 3)] {
         let mut turn = 1;
         run(&writers[1], &write(turn)).await;
         let migration = start(&program, &other, step).await;
