@@ -17,6 +17,7 @@
 
 mod schedule;
 mod semi_join;
+mod union_all;
 
 use std::mem::take;
 
@@ -30,7 +31,7 @@ use crate::binder::queries::table_sample::is_sampling;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::{JoinKind, Recheck, RecheckStep};
+use crate::plan::{JoinKind, Recheck, RecheckStep, SetOperation};
 use crate::rewrite::condition_order::order;
 use crate::rewrite::simplify::with_type;
 
@@ -152,6 +153,7 @@ impl<'a> Builder<'a> {
                 self.schedule.fence();
             }
             Rel::Sort { input, .. } => self.tree(input, above),
+            Rel::SetOp { operation: SetOperation::Union, all: true, .. } => self.union_all(rel, above),
             // The binder allows no other operator above a locked table.
             _ => self.relation(rel, above),
         }
@@ -252,7 +254,7 @@ impl<'a> Builder<'a> {
 /// Whether PostgreSQL merges the top operator of a subquery into the query around it.
 fn is_merged(rel: &Rel) -> bool {
     match rel {
-        Rel::Join { .. } => true,
+        Rel::Join { .. } | Rel::SetOp { operation: SetOperation::Union, all: true, .. } => true,
         Rel::Map { exprs, .. } if exprs.iter().any(|(_, value)| value.is_volatile() || value.is_group_value()) => false,
         Rel::Map { .. } | Rel::Filter { .. } => {
             !matches!(source(rel), Rel::Aggregate { .. } | Rel::Window { .. } | Rel::ProjectSet { .. })
