@@ -4,12 +4,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::Lsn;
 use parking_lot::{Condvar, Mutex};
+use tokio::time::Instant;
 
 use super::admission::Admission;
 use super::conflicts::{Conflicts, MemberId};
@@ -71,7 +73,7 @@ impl Tracker {
         conflicts.safe.newest(horizon).unwrap_or(durable)
     }
 
-    /// Waits until `attempt` has a result, or the statement is interrupted.
+    /// Waits until `attempt` has a result, or the statement is interrupted. 55P03 after lock_timeout.
     pub(super) fn wait_until<T>(
         &self,
         interrupt: &Interrupt,
@@ -81,12 +83,16 @@ impl Tracker {
             return Ok(result);
         }
         let _wait = waiting(Wait::Lock);
+        let (began, timeout) = (Instant::now(), Duration::from_millis(interrupt.lock_timeout_ms()));
         blocking(|| {
             loop {
                 interrupt.check()?;
                 let mut state = self.state.lock();
                 if let Some(result) = attempt(&mut state) {
                     return Ok(result);
+                }
+                if !timeout.is_zero() && began.elapsed() >= timeout {
+                    return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"));
                 }
                 threads::wait_for(&self.ended, &mut state, INTERRUPT_POLL);
             }

@@ -170,6 +170,9 @@ fn a_session_that_keeps_failing_runs_alone() {
     let (tree, starving, rival) =
         (world.tree(), begin_as(&world.compute, 7, false), begin_as(&world.compute, 8, false));
     derive(&starving, tree, b"x", b"y").expect("no conflict");
+    let impatient = begin_as(&world.compute, 9, false);
+    impatient.interrupt().set_lock_timeout_ms(1);
+    assert_eq!(derive(&impatient, tree, b"a", b"b").expect_err("it waits").state(), SqlState::LOCK_NOT_AVAILABLE);
     std::thread::scope(|scope| {
         scope.spawn(|| derive(&rival, tree, b"y", b"x").and_then(|()| world.commit(&rival)));
         std::thread::sleep(Duration::from_millis(100));
