@@ -459,6 +459,22 @@ impl LockTable {
         })
     }
 
+    /// [`LockTable::wait_for_holders`] without a waiting thread, for an owner that does nothing else. The result tells whether the wait is over.
+    pub(crate) fn watch_holders(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+    ) -> Box<dyn Fn() -> bool + Send> {
+        let mut shard = self.shard(name).lock();
+        let lock = self.enter(&mut shard, name, modes);
+        let holders = Mutex::new(lock.conflicting_holders(owner, modes).collect());
+        let waiter = Waiter::new(owner, modes, WaitKind::ForHolders(holders));
+        lock.queue.get_or_insert_with(Box::default).push_back(waiter.clone());
+        self.change(&mut shard, name, |_| ());
+        Box::new(move || *waiter.granted.lock())
+    }
+
     fn enqueue_and_wait(
         &self,
         name: LockName,

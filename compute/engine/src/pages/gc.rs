@@ -34,6 +34,8 @@ struct State {
     rows: VecDeque<PendingFree>,
     /// Rows that need a damaged page. They are tried again after [`IDLE`] without other work.
     blocked: Vec<PendingFree>,
+    /// Rows of trees that are still in use, each with a test for the end of that use. They are tested at intervals of [`RETRY`].
+    in_use: Vec<(PendingFree, Box<dyn Fn() -> bool + Send>)>,
     /// Also from the beginning: what earlier primaries have left over is not known yet.
     busy: bool,
     stop: bool,
@@ -41,7 +43,7 @@ struct State {
 
 impl Default for ReclaimQueue {
     fn default() -> Self {
-        let state = State { rows: VecDeque::new(), blocked: Vec::new(), busy: true, stop: false };
+        let state = State { rows: VecDeque::new(), blocked: Vec::new(), in_use: Vec::new(), busy: true, stop: false };
         Self { state: Mutex::new(state), wake: Condvar::new() }
     }
 }
@@ -56,10 +58,16 @@ impl ReclaimQueue {
         }
     }
 
+    /// Adds a row that must wait until `is_unused`.
+    pub(crate) fn push_when(&self, row: PendingFree, is_unused: Box<dyn Fn() -> bool + Send>) {
+        self.state.lock().in_use.push((row, is_unused));
+        self.wake.notify_one();
+    }
+
     /// True when nothing is left to do.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.rows.is_empty() && !state.busy
+        state.rows.is_empty() && !state.busy && !state.in_use.iter().any(|(_, is_unused)| is_unused())
     }
 
     fn next(&self) -> Option<PendingFree> {
@@ -69,12 +77,15 @@ impl ReclaimQueue {
             if state.stop {
                 return None;
             }
+            let State { rows, in_use, .. } = &mut *state;
+            rows.extend(in_use.extract_if(.., |(_, is_unused)| is_unused()).map(|(row, _)| row));
             if let Some(row) = state.rows.pop_front() {
                 state.busy = true;
                 return Some(row);
             }
-            threads::wait_for(&self.wake, &mut state, IDLE);
-            if state.rows.is_empty() {
+            let pause = if state.in_use.is_empty() { IDLE } else { RETRY };
+            threads::wait_for(&self.wake, &mut state, pause);
+            if state.rows.is_empty() && state.in_use.is_empty() {
                 state.rows = std::mem::take(&mut state.blocked).into();
             }
         }

@@ -386,8 +386,11 @@ pub trait Transaction: Statements + Send + Sync {
     /// Marks a tree that this transaction created as provisional. After the commit other transactions can write to it, but the next primary
     /// frees it unless a transaction that [adopts](Transaction::adopt_tree) it has committed.
     fn make_provisional(&self, tree: TreeId);
-    /// Makes an existing tree provisional at commit, for its remaining writers. A later transaction must drop it.
+    /// Makes an existing tree provisional at commit, for its remaining writers. A later transaction must drop or abandon it.
     fn retire_tree(&self, tree: TreeId);
+    /// Frees a committed provisional tree in the background, once the present holders of a table's lock have released it. A rollback
+    /// does not undo this.
+    fn abandon_tree(&self, tree: TreeId, table: u64);
     /// Takes over a committed provisional tree. It becomes an ordinary tree at commit, and is freed by a rollback.
     fn adopt_tree(&self, tree: TreeId) -> Result<()>;
     /// Drops a tree at commit; its pages are given back afterwards, in the background.

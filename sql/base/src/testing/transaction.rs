@@ -430,6 +430,8 @@ impl Transaction for MemoryTransaction {
 
     fn retire_tree(&self, _: TreeId) {}
 
+    fn abandon_tree(&self, _: TreeId, _: u64) {}
+
     fn adopt_tree(&self, tree: TreeId) -> Result<()> {
         self.writable(tree)
     }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! REINDEX first builds a twin of the index (`handover.rs`), and exchanges their trees in the first step. A failure leaves an invalid
-//! index, as in PostgreSQL, or in the last wait a tree that the next primary frees.
+//! index, as in PostgreSQL. After one in the last wait, the tree is freed when its last users have ended.
 
 use std::sync::Arc;
 
@@ -84,7 +84,11 @@ impl DdlTransaction<'_> {
             work.delete_comments(class::RELATION, index.oid)?;
             work.put_table(table)
         })?;
+        let transaction = self.context.transaction;
         // `alluvium_check` reads invalid indexes too.
         self.wait_for_users(table, NO_USERS)
+            .inspect_err(|_| transaction.abandon_tree(index.tree(), self.catalog.lock_key(table.oid)))?;
+        // From here on, a rollback frees the tree too.
+        transaction.adopt_tree(index.tree())
     }
 }

@@ -242,7 +242,7 @@ impl EngineTransaction {
                 rows.insert(Box::from(&row.key()[..]), Write::Put(Bytes::from(row.value())));
             }
         }
-        for tree in std::mem::take(&mut state.trees.adopted) {
+        for tree in std::mem::take(&mut state.trees.adopted).into_iter().filter(|tree| !dropped.contains(tree)) {
             attached.push(tree);
             rows.insert(Box::from(&PendingFree::Dropped { tree }.key()[..]), Write::Delete);
         }
@@ -595,6 +595,13 @@ impl Transaction for EngineTransaction {
 
     fn retire_tree(&self, tree: TreeId) {
         self.shared.state.lock().trees.retired.push(tree);
+    }
+
+    fn abandon_tree(&self, tree: TreeId, table: u64) {
+        let owner = OwnerId::without_session(self.engine.next_owner.fetch_add(1, Ordering::Relaxed));
+        let modes = LockModes::of(TableLockMode::AccessExclusive);
+        let is_unused = self.engine.locks.watch_holders(owner, LockName::table(table), modes);
+        self.engine.reclaim.push_when(PendingFree::Dropped { tree }, is_unused);
     }
 
     fn adopt_tree(&self, tree: TreeId) -> Result<()> {

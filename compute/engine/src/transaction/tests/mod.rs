@@ -10,6 +10,7 @@ mod large;
 mod lone_commits;
 mod model;
 mod record;
+mod retired_trees;
 mod round_trips;
 mod serializable;
 mod temporary;
