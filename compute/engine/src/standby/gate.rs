@@ -4,11 +4,12 @@
 //! instead, for the microseconds between a statement's last look at the catalog and its snapshot. DDL never waits for a
 //! statement that runs: its snapshot keeps the old state readable. New statistics make no plan wrong, and bypass the gate.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
+
+use crate::sync::{AtomicU64, Condvar, Mutex};
 
 /// How long statements that are about to begin may hold up a change of the catalog. Those that take longer are refused.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -57,11 +58,15 @@ impl CatalogGate {
 
     /// Publishes a change of the catalog while no statement is inside. Changes come one at a time, from the replay of the log.
     pub(crate) fn change(&self, publish: impl FnOnce()) {
+        self.change_within(PATIENCE, publish);
+    }
+
+    fn change_within(&self, patience: Duration, publish: impl FnOnce()) {
         let mut changing = self.changing.lock();
         let before = self.state.fetch_or(CHANGING, Ordering::AcqRel);
         let began = Instant::now();
         while self.state.load(Ordering::Acquire) & INSIDE != 0 {
-            let left = PATIENCE.saturating_sub(began.elapsed());
+            let left = patience.saturating_sub(began.elapsed());
             if left.is_zero() {
                 self.state.swap((before & !INSIDE).wrapping_add(GENERATION) | CHANGING, Ordering::AcqRel);
                 break;
@@ -75,9 +80,43 @@ impl CatalogGate {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
     use std::sync::atomic::AtomicBool;
 
     use super::*;
+    use crate::sync::model::{check, race};
+
+    /// The gate and the version of the catalog.
+    type Replica = (CatalogGate, AtomicU64);
+
+    /// The versions of a statement's plan and of its snapshot, unless it is refused.
+    fn statement((gate, version): &Replica) -> Option<[u64; 2]> {
+        let pass = gate.enter();
+        let seen = [version.load(Ordering::Relaxed), version.load(Ordering::Relaxed)];
+        gate.leave(pass).then_some(seen)
+    }
+
+    /// The outcomes of a statement beside a change.
+    fn outcomes(patience: Duration) -> BTreeSet<Option<[u64; 2]>> {
+        let change = move |(gate, version): &Replica| {
+            gate.change_within(patience, || version.store(1, Ordering::Relaxed));
+        };
+        let run = move |changes_first: bool| {
+            let replica = Arc::new(Replica::default());
+            let seen =
+                if changes_first { race(&replica, change, statement).1 } else { race(&replica, statement, change).0 };
+            assert_eq!(replica.0.state.load(Ordering::Relaxed) & (CHANGING | INSIDE), 0);
+            seen
+        };
+        [true, false].into_iter().flat_map(|changes_first| check(3, move || run(changes_first))).collect()
+    }
+
+    #[test]
+    fn loom_finds_no_change_between_a_plan_and_its_snapshot() {
+        assert_eq!(outcomes(Duration::MAX), BTreeSet::from([Some([0, 0]), Some([1, 1])]));
+        assert_eq!(outcomes(Duration::ZERO), BTreeSet::from([None, Some([0, 0]), Some([1, 1])]));
+    }
 
     #[test]
     fn changes_wait_for_statements_that_begin_but_not_for_ever() {

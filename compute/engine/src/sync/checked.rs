@@ -1,4 +1,4 @@
-//! Atomics and a mutex that act on their shadows in loom during a race.
+//! Atomics, a mutex and a condition variable that act on their shadows in loom during a race.
 //!
 //! Unlike loom's own types, they are cheap to make, valid in zeroed memory, and usable before and after the race.
 
@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use std::ops::{Add, BitOr, Deref, DerefMut, Sub};
 use std::ptr;
 use std::sync::atomic::Ordering::{self, Relaxed};
+use std::time::Duration;
 
 use super::model;
 
@@ -119,6 +120,29 @@ impl<T: Word + Ord + Add<Output = T> + Sub<Output = T> + BitOr<Output = T>> Atom
     }
 }
 
+impl AtomicU64 {
+    pub(crate) fn swap(&self, value: u64, order: Ordering) -> u64 {
+        self.update(order, |_| value)
+    }
+
+    pub(crate) fn fetch_and(&self, value: u64, order: Ordering) -> u64 {
+        self.update(order, |old| old & value)
+    }
+
+    pub(crate) fn fetch_update(
+        &self,
+        success: Ordering,
+        failure: Ordering,
+        change: impl Fn(u64) -> Option<u64>,
+    ) -> Result<u64, u64> {
+        let mut old = self.load(failure);
+        while let Err(found) = self.compare_exchange(old, change(old).ok_or(old)?, success, failure) {
+            old = found;
+        }
+        Ok(old)
+    }
+}
+
 /// A mutex. Its shadow is taken first and released last, so that only loom blocks a thread of a race.
 #[derive(Default)]
 pub(crate) struct Mutex<T>(parking_lot::Mutex<T>);
@@ -126,7 +150,7 @@ pub(crate) struct Mutex<T>(parking_lot::Mutex<T>);
 /// The guard of a [`Mutex`].
 pub(crate) struct MutexGuard<'a, T> {
     data: parking_lot::MutexGuard<'a, T>,
-    _shadow: Option<loom::sync::MutexGuard<'static, ()>>,
+    shadow: Option<loom::sync::MutexGuard<'static, ()>>,
 }
 
 impl<T> Mutex<T> {
@@ -137,7 +161,7 @@ impl<T> Mutex<T> {
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         let shadow = model::current().map(|model| model.mutexes.of(ptr::from_ref(self), 0).0);
         let shadow = shadow.map(|shadow| shadow.lock().expect("a panic ends the model"));
-        MutexGuard { data: self.0.lock(), _shadow: shadow }
+        MutexGuard { data: self.0.lock(), shadow }
     }
 }
 
@@ -152,5 +176,31 @@ impl<T> Deref for MutexGuard<'_, T> {
 impl<T> DerefMut for MutexGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.data
+    }
+}
+
+/// A condition variable. A wait never times out during a race, so loom reports a lost notification as a deadlock.
+#[derive(Default)]
+pub(crate) struct Condvar(parking_lot::Condvar);
+
+impl Condvar {
+    fn shadow(&self) -> Option<&'static loom::sync::Condvar> {
+        Some(model::current()?.condvars.of(ptr::from_ref(self), 0).0)
+    }
+
+    pub(crate) fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, timeout: Duration) {
+        let Some((shadow, held)) = self.shadow().zip(guard.shadow.take()) else {
+            self.0.wait_for(&mut guard.data, timeout);
+            return;
+        };
+        let held = parking_lot::MutexGuard::unlocked(&mut guard.data, || shadow.wait(held));
+        guard.shadow = Some(held.expect("a panic ends the model"));
+    }
+
+    pub(crate) fn notify_all(&self) {
+        match self.shadow() {
+            Some(shadow) => shadow.notify_all(),
+            None => _ = self.0.notify_all(),
+        }
     }
 }

@@ -13,13 +13,13 @@ pub(crate) mod model;
 #[cfg(not(test))]
 pub(crate) use {
     crossbeam_epoch::Guard,
-    parking_lot::{Mutex, MutexGuard},
+    parking_lot::{Condvar, Mutex, MutexGuard},
     std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64},
 };
 
 #[cfg(test)]
 pub(crate) use self::{
-    checked::{AtomicPtr, AtomicU32, AtomicU64, Mutex, MutexGuard},
+    checked::{AtomicPtr, AtomicU32, AtomicU64, Condvar, Mutex, MutexGuard},
     epochs::{Guard, pin_with},
 };
 

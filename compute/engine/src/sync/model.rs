@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use loom::cell::UnsafeCell;
-use loom::sync::Mutex;
 use loom::sync::atomic::AtomicU64;
+use loom::sync::{Condvar, Mutex};
 use loom::thread::JoinHandle;
 
 use super::epochs::Epochs;
@@ -23,6 +23,7 @@ thread_local! {
 pub(super) struct Model {
     pub(super) atomics: Shadows<AtomicU64>,
     pub(super) mutexes: Shadows<Mutex<()>>,
+    pub(super) condvars: Shadows<Condvar>,
     cells: Shadows<UnsafeCell<()>>,
     pub(super) epochs: Mutex<Epochs>,
 }
@@ -106,6 +107,7 @@ pub(crate) fn race<S: Send + Sync + 'static, A, B: Send + 'static>(
     let model: &'static Model = Box::leak(Box::new(Model {
         atomics: Shadows::new(80, || AtomicU64::new(0)),
         mutexes: Shadows::new(8, || Mutex::new(())),
+        condvars: Shadows::new(1, Condvar::new),
         cells: Shadows::new(8, || UnsafeCell::new(())),
         epochs: Mutex::new(Epochs::default()),
     }));

@@ -7,7 +7,6 @@
 //! A writer locks only the stripe of its session, and passes outcomes on in batches. The functions that read them lock all stripes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -16,6 +15,8 @@ use alluvium_base::striped::Striped;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+
+use super::number_block::NumberBlock;
 
 /// Key of the next number not yet reserved.
 const KEY: &[u8] = b"transaction";
@@ -31,10 +32,9 @@ const BATCH: usize = 64;
 /// The numbers of one primary.
 #[derive(Default)]
 pub struct TransactionNumbers {
-    /// The next number. It is taken under the mutex of a stripe, so a holder of all stripes finds every earlier one.
-    next: AtomicU64,
-    /// The end of the durably reserved numbers. It changes under `states`, and only when they are used up.
-    reserved_until: AtomicU64,
+    /// The durably reserved numbers, refilled under `states`. One is taken under the mutex of a stripe, so a holder of all stripes
+    /// finds every earlier one.
+    block: NumberBlock,
     stripes: Striped<Stripe>,
     /// Locked after the stripes. Never held during a wait: writers take it also on the threads of the runtime.
     states: Mutex<States>,
@@ -204,18 +204,15 @@ impl TransactionNumbers {
     /// Begins the next block if this one is used up. Another round is needed only if other transactions have used a whole block.
     fn fill(&self, source: NumberSource<'_>) -> Result<()> {
         let mut states = self.states.lock();
-        while self.next.load(Ordering::Acquire) == self.reserved_until.load(Ordering::Acquire) {
+        while self.block.remaining().is_empty() {
             let Some((first, lsn)) = states.spare else {
                 MutexGuard::unlocked(&mut states, || self.reserve(source))?;
                 continue;
             };
             // A client may keep the number although its transaction never commits.
             MutexGuard::unlocked(&mut states, || source.store.block_until_durable(lsn))?;
-            if states.spare.take_if(|spare| spare.0 == first).is_some() {
-                if self.next.swap(first, Ordering::AcqRel) != first {
-                    states.known_from = first;
-                }
-                self.reserved_until.store(first + BLOCK, Ordering::Release);
+            if states.spare.take_if(|spare| spare.0 == first).is_some() && self.block.refill(first..first + BLOCK) {
+                states.known_from = first;
             }
         }
         Ok(())
@@ -229,7 +226,7 @@ impl TransactionNumbers {
             states.record(stripe);
             running.extend_from_slice(&stripe.running);
         }
-        Ok(Census { next: self.next.load(Ordering::Acquire), running, states })
+        Ok(Census { next: self.block.remaining().start, running, states })
     }
 
     /// The next number, for the transaction of a process. It counts as running until [`TransactionNumbers::end`], and is never
@@ -238,9 +235,7 @@ impl TransactionNumbers {
         let commit = source.transaction.commit_lsn();
         loop {
             let mut stripe = self.stripes.lock(process);
-            let end = self.reserved_until.load(Ordering::Acquire);
-            let take = |next: u64| (next < end).then_some(next + 1);
-            let Ok(number) = self.next.fetch_update(Ordering::AcqRel, Ordering::Acquire, take) else {
+            let Some((number, end)) = self.block.take() else {
                 drop(stripe);
                 self.fill(source)?;
                 continue;
