@@ -180,6 +180,11 @@ async fn serializable_transactions_fail_only_in_a_dangerous_structure() {
 }
 
 #[tokio::test]
+async fn an_old_safe_snapshot_does_not_bring_back_old_policies() {
+    run("safe_snapshots").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_snapshot_keeps_its_rows_beside_ddl() {
     run("older_snapshots").await.0.stop();
 }

@@ -52,6 +52,15 @@ impl Catalog {
     pub fn is_past(&self) -> bool {
         self.past.is_some()
     }
+
+    /// Whether its row policies, views and routines are all still in force in a later catalog.
+    pub fn has_same_guards(&self, today: &Catalog) -> bool {
+        let has_same_grants =
+            |old: &Function| today.function(old.oid).is_some_and(|new| new.privileges == old.privileges);
+        self.tables().all(|old| today.table(old.oid).is_some_and(|new| new.row_security == old.row_security))
+            && self.views().all(|old| has_same_view(self, today, old.oid))
+            && self.functions().all(|old| has_same_grants(old) && has_same_routine(self, today, old.oid))
+    }
 }
 
 fn has_same_view(then: &Catalog, today: &Catalog, oid: Oid) -> bool {

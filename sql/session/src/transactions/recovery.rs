@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
-use alluvium_base::store::Transaction;
+use alluvium_base::store::{IsolationLevel, Transaction};
 use alluvium_catalog::Catalog;
+use alluvium_catalog::snapshot::older_snapshot::conflict;
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 
@@ -32,7 +33,12 @@ impl SessionContext {
         let statement = transaction.begin_query()?;
         let mut catalog = self.server.catalogs.committed(self.database)?;
         if store.schema_version() > statement.snapshot_lsn()?.0 {
-            catalog = Catalog::load(&statement, store, self.database)?;
+            let then = Catalog::load(&statement, store, self.database)?;
+            // The safe snapshot may have advanced since `defer_snapshot` looked at it.
+            if transaction.options().isolation == IsolationLevel::Serializable && !then.has_same_guards(&catalog) {
+                return Err(conflict("A table, row policy, view or routine was dropped or replaced"));
+            }
+            catalog = then;
         }
         self.changes.lock().pin(catalog);
         Ok(())

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
-use alluvium_catalog::Oid;
+use alluvium_catalog::{Catalog, Oid};
 use alluvium_storage::Lsn;
 use alluvium_types::Datum;
 use hashbrown::HashMap;
@@ -92,8 +92,22 @@ impl SessionContext {
         let is_deferrable = deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
         let read_after = if store.is_standby() { settings.typed().read_after } else { Lsn::ZERO };
         drop(settings);
-        let at_least = if is_deferrable { read_after.max(store.durable_lsn()) } else { read_after };
+        let must_be_current = is_deferrable || store.is_standby() && self.has_outdated_guards(transaction)?;
+        let at_least = if must_be_current { read_after.max(store.durable_lsn()) } else { read_after };
         if at_least == Lsn::ZERO { Ok(()) } else { transaction.take_safe_snapshot(at_least) }
+    }
+
+    /// Whether a row policy, view or routine has changed since a replica's safe snapshot, which any role can hold back. A new
+    /// transaction then waits as if it were DEFERRABLE.
+    fn has_outdated_guards(&self, transaction: &dyn Transaction) -> Result<bool> {
+        let store = &*self.server.store;
+        let probe = store.begin(transaction.options(), Arc::default())?;
+        let statement = probe.begin_query()?;
+        if store.schema_version() <= statement.snapshot_lsn()?.0 {
+            return Ok(false);
+        }
+        let today = self.server.catalogs.committed(self.database)?;
+        Ok(!Catalog::load(&statement, store, self.database)?.has_same_guards(&today))
     }
 }
 
