@@ -175,6 +175,22 @@ async fn refresh_and_foreign_keys_respect_the_snapshot() {
 }
 
 #[tokio::test]
+async fn a_key_of_the_snapshot_is_not_used_again() {
+    let (program, directory) = run("reused_keys").await;
+    // The counters of row ids and of long values begin anew.
+    program.stop();
+    let program = Program::start(directory.path());
+    let script = "a: BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1\n\
+                  b: DELETE FROM keyless\n\
+                  a: INSERT INTO keyless SELECT 2, 'new' || s FROM keyless\n\
+                  a: SELECT n, left(s, 3) FROM keyless ORDER BY n => 1|old; 2|new\n\
+                  a: COMMIT";
+    let failures = play(script, Target::Alluvium(&program)).await;
+    assert!(failures.is_empty(), "{failures:?}");
+    program.stop();
+}
+
+#[tokio::test]
 async fn serializable_transactions_fail_only_in_a_dangerous_structure() {
     run("serializable").await.0.stop();
 }

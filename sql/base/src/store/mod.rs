@@ -334,6 +334,10 @@ pub trait Transaction: Statements + Send + Sync {
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
 
+    /// 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which are locked and free. A write
+    /// would hide the snapshot's row or entry, while the table's other trees went on showing theirs.
+    fn check_key_reuse(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()>;
+
     /// Records for [`Statement::follow_row`] that a row gets another key. The caller holds the locks of both.
     /// An empty `to` records a move to another tree, which cannot be followed.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);

@@ -373,6 +373,11 @@ impl Transaction for MemoryTransaction {
         Ok(None)
     }
 
+    /// As for `snapshot_has`, only the newest state counts here.
+    fn check_key_reuse(&self, _: TreeId, _: &[&[u8]]) -> Result<()> {
+        Ok(())
+    }
+
     fn note_move(&self, _: TreeId, _: &[u8], _: &[u8]) {}
 
     fn find_cursor_row(&self, _: TreeId, key: &[u8], _: CursorMark, _: RowLockMode) -> Result<Option<Bytes>> {

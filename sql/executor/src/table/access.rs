@@ -276,6 +276,7 @@ impl TableAccess {
         assigned: impl Fn(usize) -> bool,
     ) -> Result<Written> {
         if !long.is_empty() {
+            context.prepare_deletion(self.table.out_of_line)?;
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
             long.release(self.table.out_of_line, context.statement, gone)?;
         }
@@ -345,6 +346,8 @@ impl TableAccess {
         key: &[u8],
         (row, mut long): (&[Datum], OutOfLineValues),
     ) -> Result<()> {
+        context.prepare_deletion(self.table.primary_key.is_none().then_some(self.table.tree))?;
+        context.prepare_deletion(self.table.out_of_line.filter(|_| !long.is_empty()))?;
         context.statement.delete(self.table.tree, key)?;
         long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
@@ -453,13 +456,18 @@ impl TableAccess {
     }
 
     /// Locks a unique key and answers what stands there now: the row (primary key) or the entry's value (index).
+    /// 40001 if the key is free, but taken in the snapshot.
     pub(crate) fn holder(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8]) -> Result<Option<Bytes>> {
         let tree = self.unique_tree(unique);
         if context.statement.is_own_tree(tree) {
             return context.statement.get_latest(tree, key);
         }
         context.statement.lock_key(tree, key)?;
-        context.statement.get_latest(tree, key)
+        let holder = context.statement.get_latest(tree, key)?;
+        if holder.is_none() {
+            context.statement.check_key_reuse(tree, &[key])?;
+        }
+        Ok(holder)
     }
 
     /// Positions of the columns that are part of a key that others can refer to: partial indexes and those over expressions

@@ -162,6 +162,8 @@ impl RowBatch {
                     return Err(self.first_duplicate(context, &bytes));
                 }
                 keys.iter().try_for_each(|key| context.statement.lock_key(*tree, key))?;
+            } else {
+                context.statement.check_key_reuse(*tree, &keys)?;
             }
         }
         for ((entries, order), tree) in self.all_entries().zip(orders).zip(trees) {

@@ -428,6 +428,18 @@ impl Transaction for EngineTransaction {
         self.transaction_snapshot()?.map_or(Ok(None), |snapshot| self.check_key(tree, key, snapshot))
     }
 
+    fn check_key_reuse(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()> {
+        let Some(snapshot) = self.transaction_snapshot()? else { return Ok(()) };
+        for key in keys {
+            if self.had_key(tree, key, snapshot)? == Some(true) {
+                let error = row_locks::concurrent("delete");
+                self.note_lock_failure(&error);
+                return Err(error.with_detail("The transaction's snapshot has another row with the same unique key."));
+            }
+        }
+        Ok(())
+    }
+
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
         if state.trees.own(tree).is_none() || state.moves.has_cursor() {
