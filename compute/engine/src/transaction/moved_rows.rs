@@ -96,6 +96,10 @@ impl Moves {
     }
 
     pub(super) fn rollback_to(&mut self, mark: usize) {
+        // Moves beyond the limit come after all those in the list.
+        if mark < self.list.len() {
+            self.incomplete.clear();
+        }
         self.bytes -= self.list.drain(mark.min(self.list.len())..).map(|moved| moved.bytes()).sum::<usize>();
     }
 }
