@@ -95,9 +95,6 @@ impl Runner {
     fn lock_tables(&self, lock: &LockTable) -> Result<()> {
         let transaction = &self.transaction;
         let mode = lock.mode;
-        if mode > TableLockMode::RowExclusive {
-            self.context.refuse_during_recovery("LOCK TABLE")?;
-        }
         // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
         self.context.pin_catalog(transaction)?;
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
@@ -120,6 +117,9 @@ impl Runner {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail));
             }
             while let Some((relation, role)) = found.pop() {
+                if mode > TableLockMode::RowExclusive && !catalog.is_temporary(relation.schema()) {
+                    self.context.refuse_during_recovery("LOCK TABLE")?;
+                }
                 let enough: &[Privilege] = match mode {
                     TableLockMode::AccessShare => &[Privilege::Select],
                     TableLockMode::RowExclusive => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::relations::updatable::Write;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Index, Table};
 use alluvium_syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
 use alluvium_types::{BaseType, DataType, Datum};
@@ -14,6 +15,9 @@ use crate::binder::{Binder, bind_over_row};
 use crate::implies;
 use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
+
+/// The `xmin` of rows that a replica writes.
+const FROZEN_XID: u32 = 2;
 
 impl Binder<'_> {
     pub(crate) fn on_conflict(
@@ -85,11 +89,19 @@ impl Binder<'_> {
     }
 
     /// `xmax` of a row that INSERT returns: 0 for a new row, and the transaction's number for one that DO UPDATE has locked.
-    pub(crate) fn inserted_xmax(&mut self, conflict: Option<&OnConflict>) -> Result<Scalar> {
+    pub(crate) fn inserted_xmax(&mut self, table: &Table, conflict: Option<&OnConflict>) -> Result<Scalar> {
         let zero = Scalar::Literal { value: Datum::Oid(0), data_type: DataType::XID };
         let Some(conflict) = conflict.filter(|conflict| conflict.update.is_some()) else { return Ok(zero) };
-        let number = self.named("pg_current_xact_id", Vec::new())?;
-        let branches = vec![(self.columns.scalar(conflict.updated), self.named("xid", vec![number])?)];
+        let locker = if is_temporary_oid(table.oid) {
+            // A transaction on a replica has no number.
+            let number = self.named("pg_current_xact_id_if_assigned", Vec::new())?;
+            let frozen = Scalar::Literal { value: Datum::Oid(FROZEN_XID), data_type: DataType::XID };
+            Scalar::Coalesce { args: vec![self.named("xid", vec![number])?, frozen], data_type: DataType::XID }
+        } else {
+            let number = self.named("pg_current_xact_id", Vec::new())?;
+            self.named("xid", vec![number])?
+        };
+        let branches = vec![(self.columns.scalar(conflict.updated), locker)];
         Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
     }
 

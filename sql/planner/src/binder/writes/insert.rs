@@ -60,7 +60,7 @@ impl Binder<'_> {
             Some(clause) => Some(self.on_conflict(clause, &target, (&row, &namespace), excluded_first, parent)?),
         };
         if !insert.returning.targets.is_empty() {
-            namespace.items[0].xmax = Some(Box::new(self.inserted_xmax(on_conflict.as_ref())?));
+            namespace.items[0].xmax = Some(Box::new(self.inserted_xmax(&target.table, on_conflict.as_ref())?));
         }
         let updated =
             on_conflict.as_ref().filter(|conflict| conflict.update.is_some()).map(|conflict| conflict.updated);
