@@ -101,6 +101,9 @@ fn attributes_of(object: Oid, catalog: &Catalog) -> Option<Attributes> {
 
 /// The positions and types of attributes that a dependency relies on. `None` unless its target exists and is permanent.
 fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, Option<DataType>)>> {
+    if let Dependency::Extension(name) = dependency {
+        return catalog.extensions().any(|extension| extension.name == *name).then(Vec::new);
+    }
     let oid = dependency.object().filter(|oid| !is_temporary_oid(*oid))?;
     let exists = match dependency {
         Dependency::Column(_, position) => {
