@@ -87,6 +87,8 @@ pub struct DdlContext<'a> {
     pub session_role: Oid,
     /// Effective search path, `$user` resolved. New objects go to its first existing schema.
     pub search_path: &'a [String],
+    /// Whether the setting names `pg_temp`. Otherwise the temporary schema is in the path for lookups only.
+    pub path_names_temporary: bool,
     /// The session's temporary objects.
     pub temporary: &'a TemporaryObjects,
     /// For expressions.

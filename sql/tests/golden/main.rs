@@ -110,6 +110,7 @@ impl Client {
                 role: BOOTSTRAP_ROLE_OID,
                 session_role: BOOTSTRAP_ROLE_OID,
                 search_path: &search_path,
+                path_names_temporary: false,
                 temporary: &TemporaryObjects::new(1),
                 eval: &eval,
                 work_mem_bytes: self.work_mem_bytes,

@@ -86,6 +86,7 @@ impl Engine {
                 role: BOOTSTRAP_ROLE_OID,
                 session_role: BOOTSTRAP_ROLE_OID,
                 search_path: &search_path,
+                path_names_temporary: false,
                 temporary: &TemporaryObjects::new(1),
                 eval: &self.eval,
                 work_mem_bytes: 1 << 20,

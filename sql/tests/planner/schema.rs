@@ -39,6 +39,7 @@ impl Database {
                 role: BOOTSTRAP_ROLE_OID,
                 session_role: BOOTSTRAP_ROLE_OID,
                 search_path: &["public".to_owned()],
+                path_names_temporary: false,
                 temporary: &TemporaryObjects::new(1),
                 eval: &Arc::new(EvalContext::detached()),
                 work_mem_bytes: 1 << 16,

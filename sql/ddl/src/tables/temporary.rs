@@ -169,6 +169,7 @@ impl DdlTransaction<'_> {
         match (temporary, named) {
             (true, Some(false)) => Err(invalid("cannot create temporary relation in non-temporary schema")),
             (true, _) | (false, Some(true)) => self.temporary_schema(),
+            (false, None) if self.creates_in_temporary_schema() => self.temporary_schema(),
             (false, _) => match name.schema.as_deref() {
                 Some(schema) if schema.starts_with(TEMPORARY_SCHEMA_PREFIX) => {
                     Err(invalid("cannot create relations in temporary schemas of other sessions"))
@@ -176,6 +177,13 @@ impl DdlTransaction<'_> {
                 _ => self.require_primary().and_then(|()| self.creation_schema(name)),
             },
         }
+    }
+
+    /// Whether the search path names `pg_temp` before any schema that exists.
+    fn creates_in_temporary_schema(&self) -> bool {
+        let (own, mut path) = (self.context.temporary.schema(), self.context.search_path.iter().map(String::as_str));
+        self.context.path_names_temporary
+            && path.find(|name| *name == own || self.catalog.schema_oid(name).is_some()) == Some(own)
     }
 
     /// Keeps the ON COMMIT clause of a new table.

@@ -100,6 +100,7 @@ impl Session {
             role: self.role,
             session_role: self.role,
             search_path: &self.search_path,
+            path_names_temporary: false,
             temporary: &TemporaryObjects::new(1),
             eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: 1 << 16,

@@ -63,6 +63,8 @@ impl Runner {
         let eval = self.context.eval_context();
         let notices = Mutex::new(Vec::new());
         let search_path = self.context.search_path();
+        let path_names_temporary =
+            self.context.settings.lock().typed().search_path.iter().any(|name| name == "pg_temp");
         let (work_mem_bytes, spill_space) = self.context.work_space();
         let context = DdlContext {
             transaction: &self.transaction,
@@ -74,6 +76,7 @@ impl Runner {
             role: self.context.role(),
             session_role: self.context.session_role(),
             search_path: &search_path,
+            path_names_temporary,
             temporary: &self.context.temporary,
             eval: &eval,
             work_mem_bytes,
