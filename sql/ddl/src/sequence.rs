@@ -309,11 +309,8 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &QualifiedName, options
 
 impl DdlTransaction<'_> {
     fn lock_sequence(&mut self, name: &QualifiedName) -> Result<std::sync::Arc<Sequence>> {
-        match self.lock_relation(name, TableLockMode::ShareRowExclusive)? {
-            Some(Relation::Sequence(sequence)) => {
-                self.require_owner(sequence.owner, "sequence", &sequence.name)?;
-                Ok(sequence)
-            }
+        match self.lock_own_relation(name, TableLockMode::ShareRowExclusive)? {
+            Some(Relation::Sequence(sequence)) => Ok(sequence),
             Some(other) => {
                 let message = format!("\"{}\" is not a sequence", other.name());
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
@@ -330,6 +327,7 @@ impl DdlTransaction<'_> {
         spec: &SequenceSpec,
         restart: Option<Option<i64>>,
     ) -> Result<()> {
+        self.lock(sequence.oid, TableLockMode::ShareRowExclusive)?;
         let changed = define(Some(sequence), spec)?;
         let store = self.context.manager.store();
         let standing = match self.is_temporary(sequence.schema) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_PREFIX};
 use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
@@ -342,8 +343,18 @@ impl SessionContext {
         }
     }
 
+    /// A sequence that is about to move. ALTER SEQUENCE copies the position, so a value drawn beside it would be drawn again.
+    fn locked_sequence(&self, oid: u32) -> Result<Arc<Sequence>> {
+        if !is_temporary_oid(oid)
+            && let Some(transaction) = self.transaction()
+        {
+            transaction.lock_table(self.lock_space | u64::from(oid), TableLockMode::RowExclusive, WaitPolicy::Block)?;
+        }
+        self.sequence(oid)
+    }
+
     fn nextval(&self, oid: u32) -> Result<i64> {
-        let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
+        let (sequence, catalog) = (self.locked_sequence(oid)?, self.catalog()?);
         if is_temporary_oid(oid) {
             return self.changes.lock().temporary().sequences.nextval(&sequence, &mut self.sequences.lock());
         }
@@ -354,7 +365,7 @@ impl SessionContext {
     }
 
     fn setval(&self, oid: u32, position: SequencePosition) -> Result<i64> {
-        let (sequence, catalog) = (self.sequence(oid)?, self.catalog()?);
+        let (sequence, catalog) = (self.locked_sequence(oid)?, self.catalog()?);
         if is_temporary_oid(oid) {
             return self.changes.lock().temporary().sequences.setval(&sequence, position, &mut self.sequences.lock());
         }
