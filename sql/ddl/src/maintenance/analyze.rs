@@ -23,9 +23,7 @@ pub(crate) const MAX_KEPT_BYTES: usize = 1024;
 
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
 pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
-    let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
-    let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
-    if !may(table.owner) && !database_owner.is_some_and(may) {
+    if !super::may_maintain(work, table) {
         work.warning(format!("skipping \"{}\" --- only table or database owner can analyze it", table.name));
         return Ok(());
     }

@@ -125,7 +125,31 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
             .with_detail("Old page versions are removed automatically after the retention period.");
         work.context.notices.lock().push(Notice { warning: false, error });
     }
+    if !options.has("skip_locked") {
+        wait_for_tables(work, &relations)?;
+    }
     if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
+}
+
+/// Whether the role owns a table or its database.
+fn may_maintain(work: &DdlTransaction<'_>, table: &Table) -> bool {
+    let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
+    let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
+    may(table.owner) || database_owner.is_some_and(may)
+}
+
+/// Waits for the schema changes that are under way, before any table is locked: they may yet need another of these tables.
+fn wait_for_tables(work: &DdlTransaction<'_>, relations: &[Relation]) -> Result<()> {
+    for relation in relations {
+        if let Relation::Table(table) = relation
+            && !work.is_temporary(table.schema)
+            && may_maintain(work, table)
+        {
+            let key = work.catalog.lock_key(table.oid);
+            work.context.transaction.wait_for_lockers(key, TableLockMode::ShareUpdateExclusive)?;
+        }
+    }
+    Ok(())
 }
 
 /// The tables of the database, and the temporary ones of the session.
@@ -194,7 +218,7 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
             let message = "primary keys are not rebuilt: a primary key is the table's own storage";
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
         }
-        for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
+        for table in tables.iter().filter(|table| table.primary_key.is_some() || !table.indexes.is_empty()) {
             if work.is_temporary(table.schema) {
                 rebuild(work, table.oid, None, false)?;
                 continue;
@@ -287,6 +311,10 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
     let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
     let is_online = concurrently && !work.is_temporary(old.schema);
+    // The statement outlasts the table's present users, as in PostgreSQL, even if only the primary key is left to skip.
+    if is_online && old.primary_key.is_some() && old.indexes.is_empty() {
+        work.context.transaction.wait_for_lockers(work.catalog.lock_key(table), TableLockMode::AccessExclusive)?;
+    }
     let mut chosen = Vec::new();
     for index in old.indexes.iter().filter(|index| is_chosen(index)) {
         let mut index = Index { valid: true, stage: Default::default(), ..Index::clone(index) };
