@@ -106,6 +106,12 @@ impl Assignments {
         assignments
     }
 
+    /// The lock that ON CONFLICT DO UPDATE takes before it knows the new values.
+    pub(crate) fn upsert_lock(&self) -> RowLockMode {
+        let assigns_key = self.values.iter().any(|(column, _)| self.keys.contains(column));
+        if assigns_key { RowLockMode::Exclusive } else { RowLockMode::NoKeyUpdate }
+    }
+
     /// Whether a column is assigned or generated anew.
     fn changes(&self, access: &TableAccess, column: usize) -> bool {
         self.values.iter().any(|(assigned, _)| *assigned == column)

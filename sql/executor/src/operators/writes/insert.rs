@@ -146,7 +146,7 @@ impl ConflictAction {
         };
         let Some((arbiter, key)) = conflict()? else { return Ok(false) };
         let mut both = Row::with_capacity(2 * proposed.len());
-        let mut target = lock_existing(access, arbiter, key, &mut both, cx)?;
+        let mut target = lock_existing(access, arbiter, key, update.assignments.upsert_lock(), &mut both, cx)?;
         if let Some((member, _)) = routed {
             let values = std::mem::replace(&mut both, vec![Datum::Null; writer.access().table().columns.len()]);
             member.export(&values, &mut both);
@@ -280,6 +280,7 @@ fn lock_existing(
     access: &TableAccess,
     arbiter: UniqueKey,
     key: Bytes,
+    mode: RowLockMode,
     row: &mut Row,
     cx: &Context,
 ) -> Result<TargetRow> {
@@ -292,7 +293,7 @@ fn lock_existing(
             Bytes::copy_from_slice(access.indexes()[position].row_key(&key, &value)?)
         }
     };
-    let locked = statement.lock_row(access.tree(), &key, RowLockMode::NoKeyUpdate, WaitPolicy::Block)?;
+    let locked = statement.lock_row(access.tree(), &key, mode, WaitPolicy::Block)?;
     if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
