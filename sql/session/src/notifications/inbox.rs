@@ -117,6 +117,7 @@ impl Inbox {
 
     /// The part of its limit that the backlog takes, from 0 to 1.
     pub(super) fn usage(&self) -> f64 {
-        (self.backlog.lock().pinned_bytes() as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)
+        let backlog = self.backlog.lock();
+        (backlog.pinned_bytes().max(backlog.bytes()) as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)
     }
 }

@@ -23,6 +23,7 @@ fn notifications_follow_the_commit() {
     run(&["COMMIT", "BEGIN", "NOTIFY a", "ROLLBACK", "NOTIFY a, '4'; SELECT 1 / 0"]);
     query(&mut listener, "BEGIN");
     assert_eq!(told(&listener), "", "nothing is told amid a transaction");
+    assert_eq!(query(&mut listener, "SELECT pg_notification_queue_usage() > 0"), "t SELECT 1");
     query(&mut listener, "UNLISTEN a");
     query(&mut listener, "COMMIT");
     run(&["NOTIFY a, '5'", "NOTIFY \"B\", '6'"]);
