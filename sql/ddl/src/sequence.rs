@@ -328,6 +328,9 @@ impl DdlTransaction<'_> {
         restart: Option<Option<i64>>,
     ) -> Result<()> {
         self.lock(sequence.oid, TableLockMode::ShareRowExclusive)?;
+        self.refresh()?;
+        let newest = self.catalog.sequence(sequence.oid).cloned();
+        let sequence = newest.as_deref().filter(|newest| newest.state != sequence.state).unwrap_or(sequence);
         let changed = define(Some(sequence), spec)?;
         let store = self.context.manager.store();
         let standing = match self.is_temporary(sequence.schema) {

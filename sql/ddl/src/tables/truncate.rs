@@ -143,6 +143,7 @@ impl DdlTransaction<'_> {
 
     /// Lets a sequence begin anew at `value`, if the transaction commits.
     pub fn restart_sequence(&mut self, sequence: &Sequence, value: i64) -> Result<()> {
+        self.lock(sequence.oid, TableLockMode::AccessExclusive)?;
         self.move_sequence(sequence, SequencePosition { last_value: value, is_called: false })
     }
 
