@@ -399,6 +399,7 @@ impl Context {
                 None => {
                     if let Wanted::Key(key) = &wanted {
                         self.place(&reference, key, &row)?.check_concurrent_removal(&**self.statement())?;
+                        reference.check_concurrent_move(self.statement(), key)?;
                     }
                     return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
                 }

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use alluvium_planner::plan::ForeignKeyLink;
@@ -20,12 +20,14 @@ use alluvium_types::cast::cast;
 use alluvium_types::codec::key_is_exact;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row, text};
+use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
 use super::index::{Entry, IndexAccess};
+use super::version_of;
 use super::write_context::WriteContext;
 
 /// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that
@@ -328,6 +330,24 @@ impl ForeignKeyAccess {
         Ok(part)
     }
 
+    /// For a key that a referenced partition lacks: 40001 if a commit has moved its row out since the statement began.
+    #[cold]
+    pub(crate) fn check_concurrent_move(&self, statement: &Statement, key: &[u8]) -> Result<()> {
+        let is_leaf = self.parent().is_partition() && !self.parent().is_partitioned();
+        if !is_leaf || !statement.options().isolation.is_by_statement() {
+            return Ok(());
+        }
+        let Some(entry) = statement.get(self.parent.unique_tree(self.key), key)? else { return Ok(()) };
+        let mut row_key = Bytes::copy_from_slice(match self.key {
+            UniqueKey::Primary => key,
+            UniqueKey::Index(position) => self.parent.indexes()[position].row_key(key, &entry)?,
+        });
+        let tree = self.parent.tree();
+        let Some(row) = statement.get(tree, &row_key)? else { return Ok(()) };
+        let origin = version_of(&row)?.origin;
+        statement.follow_row(tree, &mut row_key, origin, RowLockMode::KeyShare, WaitPolicy::Skip).map(drop)
+    }
+
     /// 23503 for a row of the referencing table.
     #[cold]
     pub fn missing(&self, row: &[Datum], mixed: bool, eval: &EvalContext) -> SqlError {
@@ -388,7 +408,7 @@ impl KeyPlace<'_> {
     }
 
     /// Whether a row has the key as a statement sees it.
-    pub fn exists_at(&self, statement: &alluvium_base::store::Statement) -> Result<bool> {
+    pub fn exists_at(&self, statement: &Statement) -> Result<bool> {
         self.0.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
     }
 
