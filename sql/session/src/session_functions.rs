@@ -139,7 +139,7 @@ impl SessionFunctions for SessionContext {
                 settings.show(name).map(Datum::text)
             }
             (F::TxidCurrent | F::PgCurrentXactId | F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, [])
-            | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus, _) => {
+            | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus | F::Age, _) => {
                 self.transaction_information(function, args, context)
             }
             (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn | F::PgCreateRestorePoint, _)

@@ -21,7 +21,7 @@ use super::number_block::NumberBlock;
 /// Key of the next number not yet reserved.
 const KEY: &[u8] = b"transaction";
 /// As in PostgreSQL, where lower ones have a meaning of their own.
-const FIRST: u64 = 3;
+pub const FIRST: u64 = 3;
 /// Numbers reserved at once.
 const BLOCK: u64 = 4096;
 /// Commits whose LSNs are kept, and rollbacks that are kept.
@@ -264,6 +264,11 @@ impl TransactionNumbers {
         let (xmax, unseen) = self.census(source)?.translate(at)?;
         let bounds = [unseen.first().copied().unwrap_or(xmax), xmax];
         Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
+    }
+
+    /// The number that the next transaction will get.
+    pub fn next_number(&self, source: NumberSource<'_>) -> Result<u64> {
+        self.fill(source).map(|()| self.block.remaining().start)
     }
 
     /// The answer of `pg_xact_status`; `None` if the outcome is no longer known.

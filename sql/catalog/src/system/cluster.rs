@@ -153,7 +153,7 @@ fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             datlocprovider: if database.locale.icu.is_some() { "i" } else { "c" },
             daticulocale: database.locale.icu.as_ref(), datcollversion: database.locale.version(),
             datistemplate: database.template, datallowconn: database.allow_connections,
-            datconnlimit: database.connection_limit, datfrozenxid: 716u32, datminmxid: 1u32,
+            datconnlimit: database.connection_limit, datfrozenxid: 2u32, datminmxid: 1u32,
             dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: &database.locale.ctype);
     }
     Ok(())

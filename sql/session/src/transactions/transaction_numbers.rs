@@ -1,7 +1,7 @@
 //! Functions of transaction numbers: `pg_current_xact_id`, `pg_current_snapshot`, `pg_xact_status` and their older forms.
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_catalog::persistence::transaction_number::{NumberSource, TransactionNumbers};
+use alluvium_catalog::persistence::transaction_number::{FIRST, NumberSource, TransactionNumbers};
 use alluvium_types::Datum;
 use alluvium_types::extension::snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT, number_of, stored, xid8};
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
@@ -28,8 +28,15 @@ impl SessionContext {
             (F::PgCurrentXactId, _) => self.assign_transaction_number().map(xid8),
             (F::TxidCurrentIfAssigned, _) => Ok(self.transaction_number().map_or(Datum::Null, bigint)),
             (F::PgCurrentXactIdIfAssigned, _) => Ok(self.transaction_number().map_or(Datum::Null, xid8)),
+            // The catalogs give such a number as their frozen one, and no wraparound approaches.
+            (F::Age, [Datum::Oid(xid)]) if u64::from(*xid) < FIRST => Ok(Datum::Int4(0)),
             _ if self.server.store.is_standby() => {
                 Err(SqlError::unsupported(format!("{function}() on a read replica")))
+            }
+            (F::Age, [Datum::Oid(xid)]) => {
+                let next = || self.with_numbers(TransactionNumbers::next_number);
+                let now = self.transaction_number().map_or_else(next, Ok)?;
+                Ok(Datum::Int4((now as u32).wrapping_sub(*xid).cast_signed()))
             }
             (_, [number]) => Ok(self
                 .with_numbers(|numbers, source| numbers.status(number_of(number)?, source))?

@@ -37,6 +37,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::SetConfig, &[T::TEXT, T::TEXT, T::BOOL], T::TEXT).nullable().volatile(),
     session(F::CurrentSetting, &[T::TEXT], T::TEXT),
     session(F::CurrentSetting, &[T::TEXT, T::BOOL], T::TEXT),
+    session(F::Age, &[T::XID], T::INT4),
     session(F::TxidCurrent, &[], T::INT8),
     session(F::TxidCurrentIfAssigned, &[], T::INT8).volatile(),
     session(F::PgCurrentXactId, &[], T::XID8),

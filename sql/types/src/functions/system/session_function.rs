@@ -23,6 +23,7 @@ macro_rules! session_functions {
 
 session_functions! {
     Acldefault "acldefault",
+    Age "age",
     ColDescription "col_description",
     CurrentCatalog "current_catalog",
     CurrentDatabase "current_database",
