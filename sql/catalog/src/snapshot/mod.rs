@@ -481,6 +481,13 @@ impl Catalog {
     /// As [`Catalog::relation`], or the error that Postgres gives.
     pub fn require_relation(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Result<Relation> {
         self.relation(schema, name, search_path).ok_or_else(|| {
+            // A catalog has only the temporary schema of its own session.
+            if schema
+                .is_some_and(|schema| schema.starts_with(TEMPORARY_SCHEMA_PREFIX) && self.schema_oid(schema).is_none())
+            {
+                let message = "cannot access temporary tables of other sessions";
+                return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            }
             let shown = schema.map_or_else(|| name.to_owned(), |schema| format!("{schema}.{name}"));
             SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{shown}\" does not exist"))
         })
