@@ -6,6 +6,9 @@ use crate::harness::tools::psql_text;
 
 const MAX_ROUND_TRIPS: u64 = 20;
 
+/// The first removal from a GIN index reads the root and the leaf of its summary, whatever the number of rows.
+const SUMMARY_ROUND_TRIPS: u64 = 2;
+
 /// The table of `benches/storage/beyond_memory` with 20,000 rows, and what refers to it.
 const SCHEMA: &str = "
     CREATE TABLE orders (id bigint PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL, parent bigint, total int, note text);
@@ -112,14 +115,15 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
         let [_, printed, _, counted] = &lines[..] else { panic!("{statement}: {lines:?}") };
         assert_eq!(printed, expected, "{statement}");
         let counted: Vec<u64> = counted.split('|').map(|count| count.parse().expect("a number")).collect();
-        assert!(counted[0] <= MAX_ROUND_TRIPS && counted[1] >= least_pages, "{statement}: {counted:?}");
+        let limit = MAX_ROUND_TRIPS + if statement.starts_with("DELETE") { SUMMARY_ROUND_TRIPS } else { 0 };
+        assert!(counted[0] <= limit && counted[1] >= least_pages, "{statement}: {counted:?}");
     }
 
     // A referential action adds the round trips of a second statement.
-    let lines = cold(
+    let lines = cold(&format!(
         "DELETE FROM orders WHERE shop = 1;
-         SELECT sum(round_trips) <= 30 FROM pg_stat_statements; SELECT count(*) FROM lines;",
-    );
+         SELECT sum(round_trips) <= 30 + {SUMMARY_ROUND_TRIPS} FROM pg_stat_statements; SELECT count(*) FROM lines;"
+    ));
     assert_eq!(lines, ["DELETE 1000", "t", "0"]);
 
     // An error in a row that was read ahead is raised only if that row is needed.
@@ -174,6 +178,15 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
         columns.join(", ")
     ));
     assert_eq!(lines[2..], ["t|t", "t"]);
+
+    // The removal of GIN entries that were added after the build does not read their leaves one by one.
+    cold(
+        "CREATE TABLE tagged (id int PRIMARY KEY, tags text[]); INSERT INTO tagged VALUES (30000, '{last}');
+         CREATE INDEX ON tagged USING gin (tags);
+         INSERT INTO tagged SELECT i, ARRAY[repeat(md5(i::text), 2)] FROM generate_series(1, 20000) i;",
+    );
+    let lines = cold("DELETE FROM tagged WHERE id <= 500; SELECT sum(round_trips) <= 30 FROM pg_stat_statements;");
+    assert_eq!(lines, ["DELETE 500", "t"]);
 }
 
 /// New pages come with the log, whether a commit splits leaves or writes them anew. Those of a table that it never read are not kept.

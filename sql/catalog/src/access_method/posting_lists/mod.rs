@@ -6,15 +6,15 @@
 //!   region        key                        value
 //!   00 single     an entry                   empty
 //!   40 list       the last entry of a list   ascending entries, each without the bytes that it shares with the one before
-//!   80 tombstone  a listed entry             empty
+//!   80 tombstone  a removed entry            empty
 //!   C0 summary    this byte alone            the greatest row key in any list; absent if the build had no entries
 //! ```
 //!
 //! The index has the single entries, and the listed ones that have no tombstone.
 //!
 //! - Writers write only single entries and tombstones. Both belong to one row, so writers neither wait nor conflict.
-//! - A listed entry that is removed never returns: it is added again as a single one. So there are at most as many tombstones as the
-//!   build had entries, and [`purge`] can run beside writers.
+//! - A listed entry that is removed never returns: it is added again as a single one. So [`purge`] can run beside writers.
+//! - A removal reads only the summary, so a tombstone may have no listed entry. It then hides nothing, and is purged like any other.
 
 mod read;
 #[cfg(test)]

@@ -63,13 +63,9 @@ pub fn remove(statement: &Statement, tree: TreeId, entries: &[&[u8]]) -> Result<
     let Some(first) = entries.first() else { return Ok(()) };
     let key = row_key(first)?;
     let may_be_listed = statement.get_latest(tree, &[SUMMARY])?.is_some_and(|greatest| *key <= greatest[..]);
-    if may_be_listed && entries.len() > 1 {
-        let mut singles = KeyBatch::default();
-        entries.iter().for_each(|entry| singles.push(tree, entry));
-        statement.load(&singles)?;
-    }
     for entry in entries {
-        if may_be_listed && statement.get_latest(tree, entry)?.is_none() {
+        // A single entry needs no tombstone, but looking for it may take a round trip. A temporary tree is local, and never purged.
+        if may_be_listed && (!tree.is_temporary() || statement.get_latest(tree, entry)?.is_none()) {
             statement.put(tree, &key_in(TOMBSTONES, entry), Bytes::new())?;
         }
         // Also if it is absent: a concurrent build may add it before this transaction commits.
@@ -104,7 +100,7 @@ pub fn purge(statement: &Statement, tree: TreeId, limit: usize) -> Result<bool> 
         if new.last != last {
             statement.delete(tree, key)?;
         }
-        if !new.bytes.is_empty() {
+        if !new.bytes.is_empty() && new.bytes != old.bytes {
             statement.put(tree, &key_in(LISTS, &new.last), new.bytes.into())?;
         }
         rest = later;
