@@ -40,6 +40,7 @@ pub(crate) fn may_be_temporary(statement: &Ddl) -> bool {
         Ddl::CreateTrigger(_) | Ddl::CreateStatistics(_) | Ddl::AlterTable(_) | Ddl::Truncate(_) => true,
         Ddl::Drop(_) | Ddl::Grant(_) | Ddl::Comment(_) | Ddl::Vacuum(_) => true,
         Ddl::AlterObject(alter) => !matches!(alter.kind, ObjectKind::Database | ObjectKind::Role),
+        Ddl::Cluster(cluster) => cluster.table.is_some(),
         Ddl::Reindex(reindex) => matches!(reindex.scope, ReindexScope::Index | ReindexScope::Table),
         _ => false,
     }

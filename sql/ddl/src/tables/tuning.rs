@@ -154,6 +154,9 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         return Ok(());
     };
     let table = work.lock_stored(&qualified(name, work)?, TableLockMode::ShareUpdateExclusive)?;
+    if !work.is_temporary(table.schema) {
+        work.require_primary()?;
+    }
     if statement.index.is_some() {
         work.set_clustered(&table, statement.index.as_ref())?;
     } else if table.marks.clustered.and_then(|oid| work.catalog.index_by_oid(oid)).is_none() {
