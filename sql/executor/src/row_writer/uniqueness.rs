@@ -60,14 +60,14 @@ impl Context {
     fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Result<()> {
         let values = |row: Option<&[Datum]>| row.map_or(Ok(None), |row| index.excluded_values(self.eval(), row));
         let (old, new) = (values(old)?, values(new)?);
-        if old == new {
-            return Ok(());
-        }
-        if let Some(values) = new {
+        if old != new
+            && let Some(values) = new
+        {
             index.reserve_excluded(&values, self.statement(), self.eval())?;
             let key = Datum::Bytea(index.excluded_key(&values)?.into());
             self.references.keep_unique(vec![Datum::Oid(index.index().oid), key], self.exec())?;
         }
+        // Values that stay are marked too, since the transaction may yet remove them.
         old.map_or(Ok(()), |values| index.mark_removed(&values, self.statement()))
     }
 }

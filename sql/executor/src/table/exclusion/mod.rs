@@ -2,7 +2,7 @@
 //!
 //! The index accepts any rows. A writer reserves its values, so rows that conflict are
 //! written by one transaction at a time. When the statement ends, or the transaction if the constraint is deferred, the index is
-//! searched at the newest snapshot. A writer that takes values away marks them with a lock, so that a check which finds them
+//! searched at the newest snapshot. A writer that changes a row marks its values with a lock, so that a check which finds them
 //! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for a reservation.
 
 mod read_ahead;
