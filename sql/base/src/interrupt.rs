@@ -32,10 +32,20 @@ pub enum InterruptReason {
     ClientGone = 7,
 }
 
+/// The marks by which the retry of a serializable transaction is recognised in another session.
+#[derive(Clone, Copy, Debug)]
+pub struct Signature {
+    /// A hash of the database, the login role and the first statement without its literals.
+    pub hash: u64,
+    /// The version of the store's catalog at that statement.
+    pub catalog_version: u64,
+}
+
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
 pub struct Interrupt {
     /// The session's process number; 0: it belongs to no session.
     process: u32,
+    signature: Mutex<Option<Signature>>,
     reason: AtomicU8,
     /// The memory that the session holds.
     pub(crate) account: Account,
@@ -60,6 +70,7 @@ impl Default for Interrupt {
     fn default() -> Self {
         Self {
             process: 0,
+            signature: Mutex::new(None),
             reason: AtomicU8::new(0),
             account: Account::default(),
             wait: AtomicU8::new(0),
@@ -95,6 +106,16 @@ impl Interrupt {
     /// The process number of its session; 0: it belongs to none.
     pub fn process(&self) -> u32 {
         self.process
+    }
+
+    /// The signature of the session's latest serializable transaction.
+    pub fn signature(&self) -> Option<Signature> {
+        *self.signature.lock()
+    }
+
+    /// Sets the signature, before the transaction takes its snapshot.
+    pub fn set_signature(&self, signature: Signature) {
+        *self.signature.lock() = Some(signature);
     }
 
     /// The wait event of the running statement.

@@ -1,10 +1,11 @@
 //! [`SessionContext`]: the session state shared by statements, functions and system views.
 
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::interrupt::Interrupt;
+use alluvium_base::interrupt::{Interrupt, Signature};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
 use alluvium_planner::StatementKind;
@@ -483,6 +484,15 @@ impl SessionContext {
         if &*now.query != shown {
             now.query = Arc::from(shown);
         }
+    }
+
+    /// Sets the [`Signature`] of a serializable transaction whose first statement is running.
+    #[cold]
+    pub(super) fn sign_transaction(&self) {
+        let query = self.activity.now.lock().query.clone();
+        let marks = (self.database, self.login_role.oid, alluvium_syntax::without_literals(&query));
+        let hash = foldhash::quality::FixedState::default().hash_one(marks);
+        self.interrupt.set_signature(Signature { hash, catalog_version: self.server.store.catalog_version() });
     }
 
     /// Whether the client has asked for notices of a severity.

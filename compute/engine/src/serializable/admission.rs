@@ -12,22 +12,39 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::conflicts::MemberId;
+use super::retries::Retries;
 
 /// The failures in a row that earn a turn.
 pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
 /// The length of a turn, in failed attempts. Up to half of it is spent waiting for running writers.
 const TURN_ATTEMPTS: u32 = 4;
 pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(100);
-pub(super) const LONGEST_TURN: Duration = Duration::from_secs(10);
-/// Turns take one part in so many of the time. They may be ahead of that share by [`LONGEST_TURN`] when one begins.
+/// A turn is longer only if it stays within its share of the time since the first of its failed attempts.
+pub(super) const LONG_TURN: Duration = Duration::from_secs(10);
+pub(super) const LONGEST_TURN: Duration = Duration::from_secs(600);
+/// Turns take one part in so many of the time. They may be ahead of that share by [`LONG_TURN`] when one begins.
 pub(super) const TIME_SHARE: u32 = 4;
 /// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
 pub(super) const SESSION_LIMIT: usize = 16_384;
 
+/// Failed attempts in a row.
 #[derive(Default)]
-struct Failures {
-    count: u32,
-    longest: Duration,
+pub(super) struct Failures {
+    pub(super) count: u32,
+    pub(super) longest: Duration,
+    total: Duration,
+}
+
+impl Failures {
+    pub(super) fn note(&mut self, duration: Duration) {
+        *self = Self { count: self.count + 1, longest: self.longest.max(duration), total: self.total + duration };
+    }
+
+    /// The length of the turn that they earn.
+    pub(super) fn turn(&self) -> Duration {
+        let share = self.total.min(self.longest * FAILURES_BEFORE_TURN) / (TIME_SHARE - 1);
+        (self.longest * TURN_ATTEMPTS).clamp(SHORTEST_TURN, share.clamp(LONG_TURN, LONGEST_TURN))
+    }
 }
 
 /// See the module.
@@ -37,6 +54,8 @@ pub(super) struct Admission {
     failures: BTreeMap<u32, Failures>,
     /// The holder of the turn, and its end.
     turn: Option<(MemberId, Instant)>,
+    turn_began_at: Option<Instant>,
+    pub(super) retries: Retries,
     is_requested: bool,
     /// The time at which the turns so far are within their share.
     repaid_at: Option<Instant>,
@@ -63,9 +82,15 @@ impl Admission {
         self.is_closed(now) || self.is_exhausted(now) && self.is_starving(process)
     }
 
+    /// Whether a wait has lasted too long. A turn that began early in the wait is awaited to its end.
+    pub(super) fn is_overdue(&self, asked_at: Instant, now: Instant) -> bool {
+        let deadline = asked_at + LONG_TURN;
+        now >= deadline && !(self.is_closed(now) && self.turn_began_at.is_some_and(|began| began < deadline))
+    }
+
     /// Whether turns have used up their share of the time.
     fn is_exhausted(&self, now: Instant) -> bool {
-        self.repaid_at.is_some_and(|at| at > now + LONGEST_TURN)
+        self.repaid_at.is_some_and(|at| at > now + LONG_TURN)
     }
 
     /// Gives the next writer a short turn, whose snapshot is a safe one.
@@ -73,13 +98,21 @@ impl Admission {
         self.is_requested = true;
     }
 
-    /// Begins a turn if one is due, and returns its length.
-    pub(super) fn begin_turn(&mut self, id: MemberId, process: u32, now: Instant) -> Option<Duration> {
-        if self.is_closed(now) || self.is_exhausted(now) || !(self.is_requested || self.is_starving(process)) {
+    /// Begins a turn if one is due, and returns its length. `of_retry` is the turn earned in other sessions.
+    pub(super) fn begin_turn(
+        &mut self,
+        id: MemberId,
+        process: u32,
+        of_retry: Option<Duration>,
+        now: Instant,
+    ) -> Option<Duration> {
+        let is_due = self.is_requested || self.is_starving(process) || of_retry.is_some();
+        if self.is_closed(now) || self.is_exhausted(now) || !is_due {
             return None;
         }
         let earned = if self.is_starving(process) { self.failures.remove(&process) } else { None };
-        let length = (earned.unwrap_or_default().longest * TURN_ATTEMPTS).clamp(SHORTEST_TURN, LONGEST_TURN);
+        let length = earned.unwrap_or_default().turn().max(of_retry.unwrap_or_default());
+        self.turn_began_at = Some(now);
         (self.turn, self.is_requested) = (Some((id, now + length)), false);
         self.repaid_at = Some(self.repaid_at.unwrap_or(now).max(now) + length * TIME_SHARE);
         Some(length)
@@ -96,8 +129,7 @@ impl Admission {
         // Process 0 is no session. A turn's duration may include its client's waits for that very turn.
         match failed_after.filter(|_| process != 0 && !held_turn) {
             Some(duration) => {
-                let failures = self.failures.entry(process).or_default();
-                *failures = Failures { count: failures.count + 1, longest: failures.longest.max(duration) };
+                self.failures.entry(process).or_default().note(duration);
                 if self.failures.len() > SESSION_LIMIT {
                     self.failures.pop_first();
                 }

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Signature;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::admission::LONGEST_TURN;
+use super::admission::LONG_TURN;
 use super::recording_cursor::Scan;
 use super::{MemberId, Role, Span, Target, Tracker};
 
@@ -19,6 +20,7 @@ pub(crate) struct Participant {
     tracker: Arc<Tracker>,
     id: MemberId,
     process: u32,
+    signature: OnceLock<Signature>,
     joined_at: OnceLock<Instant>,
     /// Set with the snapshot.
     role: OnceLock<Role>,
@@ -35,6 +37,7 @@ impl Participant {
             id: tracker.next_id(),
             tracker,
             process,
+            signature: OnceLock::new(),
             joined_at: OnceLock::new(),
             role: OnceLock::new(),
             has_write_conflict: AtomicBool::new(false),
@@ -51,15 +54,18 @@ impl Participant {
         }
         let (tracker, asked_at) = (&self.tracker, Instant::now());
         let (mut drain_until, mut has_waited) = (None::<Instant>, false);
+        let signature = interrupt.signature().map(|signature| *self.signature.get_or_init(|| signature));
         let is_retry = tracker.wait_until(interrupt, |state| {
             let now = Instant::now();
-            let takes_turns = role == Role::Writer || state.admission.is_starving(self.process);
+            let of_retry = signature.and_then(|signature| state.admission.retries.earned_turn(signature, now));
+            let takes_turns = role == Role::Writer || of_retry.is_some() || state.admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
-                if state.admission.must_wait(self.process, now) && now < asked_at + LONGEST_TURN {
+                if state.admission.must_wait(self.process, now) && !state.admission.is_overdue(asked_at, now) {
                     has_waited = true;
                     return None;
                 }
-                drain_until = state.admission.begin_turn(self.id, self.process, now).map(|length| now + length / 2);
+                let turn = state.admission.begin_turn(self.id, self.process, of_retry, now);
+                drain_until = turn.map(|length| now + length.min(LONG_TURN) / 2);
             }
             if drain_until.is_some_and(|end| now < end) && state.conflicts.has_writers() {
                 return None;
@@ -176,6 +182,13 @@ impl Participant {
         let is_doomed = state.conflicts.leave(self.id, self.tracker.positions.durable());
         let has_failed = is_doomed || self.has_write_conflict.load(Ordering::Relaxed);
         let held_turn = state.admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
+        if let Some(&signature) = self.signature.get() {
+            if has_failed && !held_turn {
+                state.admission.retries.fail(signature, *joined_at, Instant::now());
+            } else {
+                state.admission.retries.end(signature, joined_at.elapsed(), held_turn);
+            }
+        }
         if held_turn || self.writer().is_some() && !state.conflicts.has_writers() {
             self.tracker.ended.notify_all();
         }

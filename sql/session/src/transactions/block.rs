@@ -111,6 +111,7 @@ impl Session {
         }
         let open = self.block.open().expect("neither idle nor failed");
         if open.is_serializable && !open.started {
+            self.context.sign_transaction();
             self.context.defer_snapshot(&*open.runner.transaction, self.deferrable)?;
         }
         open.started = true;

@@ -4,6 +4,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::interrupt::Signature;
 use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
 use tokio::time::Instant;
@@ -11,12 +12,13 @@ use tokio::time::Instant;
 use super::rows;
 use crate::log::positions::Positions;
 use crate::serializable::admission::{
-    Admission, FAILURES_BEFORE_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN, TIME_SHARE,
+    Admission, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN, TIME_SHARE,
 };
 use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
 use crate::serializable::key_map::KeyMap;
 use crate::serializable::publisher::STALLED_UPDATES;
+use crate::serializable::retries::{ALLOWANCE, LONGEST_PAUSE, Retries, SERIES_LIMIT};
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
 use crate::serializable::{MemberId, Role, Span, Tracker};
 
@@ -106,12 +108,12 @@ fn candidates_beyond_the_limit_replace_the_newest() {
 #[test]
 fn turns_are_earned_and_end() {
     let (mut admission, id, now) = (Admission::default(), MemberId(1), Instant::now());
-    for (attempt, turn) in [(Duration::ZERO, SHORTEST_TURN), (LONGEST_TURN, LONGEST_TURN)] {
+    for (attempt, turn) in [(Duration::ZERO, SHORTEST_TURN), (LONG_TURN / 2, LONG_TURN)] {
         for _ in 0..FAILURES_BEFORE_TURN {
-            assert_eq!(admission.begin_turn(id, 1, now), None);
+            assert_eq!(admission.begin_turn(id, 1, None, now), None);
             admission.end(id, 1, Some(attempt));
         }
-        assert_eq!(admission.begin_turn(id, 1, now), Some(turn));
+        assert_eq!(admission.begin_turn(id, 1, None, now), Some(turn));
         assert!(admission.is_closed(now) && !admission.is_closed(now + turn));
         assert!(admission.end(id, 1, None) && !admission.is_closed(now));
     }
@@ -123,14 +125,14 @@ fn turns_are_earned_and_end() {
 fn turns_get_a_share_of_the_time() {
     let (mut admission, holder, start) = (Admission::default(), MemberId(1), Instant::now());
     let earn = |admission: &mut Admission, now: Instant| {
-        (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(MemberId(2), 1, Some(LONGEST_TURN)));
-        admission.begin_turn(holder, 1, now).is_some()
+        (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(MemberId(2), 1, Some(LONG_TURN / 2)));
+        admission.begin_turn(holder, 1, None, now).is_some()
     };
     for _ in 0..3 {
         assert!(earn(&mut admission, Instant::now()) && admission.end(holder, 1, None), "unused time is free");
     }
     let mut turns = 0;
-    for now in (1..=10 * TIME_SHARE).map(|step| start + LONGEST_TURN * step) {
+    for now in (1..=10 * TIME_SHARE).map(|step| start + LONG_TURN * step) {
         let has_turn = earn(&mut admission, now);
         assert_eq!((admission.must_wait(1, now), admission.must_wait(2, now)), (true, has_turn));
         turns += u32::from(has_turn);
@@ -149,6 +151,42 @@ fn a_chain_of_conflicts_without_a_safe_snapshot_is_ended_by_a_turn() {
             conflicts.safe.add_commit(Lsn(lsn), Lsn(lsn + 1), (lsn > 0).then_some(Lsn(lsn)));
         }
         assert_eq!(tracker.publish(|value| if value == Some(Lsn::ZERO) { Ok(()) } else { Err(value) }), Ok(()));
-        assert_eq!(tracker.state.lock().admission.begin_turn(id, 0, Instant::now()).is_some(), lsn == updates);
+        assert_eq!(tracker.state.lock().admission.begin_turn(id, 0, None, Instant::now()).is_some(), lsn == updates);
     }
+}
+
+#[test]
+fn long_attempts_earn_a_long_turn() {
+    for (attempt, turn) in [(LONG_TURN * 3, LONG_TURN * 5), (LONGEST_TURN, LONGEST_TURN)] {
+        let (mut admission, id, now) = (Admission::default(), MemberId(1), Instant::now());
+        (0..FAILURES_BEFORE_TURN).for_each(|_| _ = admission.end(id, 1, Some(attempt)));
+        assert_eq!(admission.begin_turn(id, 1, None, now), Some(turn));
+        assert!(!admission.is_overdue(now, now + turn / 2) && admission.is_overdue(now, now + turn));
+        assert_eq!(admission.begin_turn(id, 2, Some(turn), now + turn * 3), None);
+    }
+}
+
+#[test]
+fn retries_are_told_from_other_transactions() {
+    let (own, attempt, start) = (Signature { hash: 0, catalog_version: 0 }, Duration::from_millis(500), Instant::now());
+    let now = start + attempt * FAILURES_BEFORE_TURN;
+    let earns = |step: Duration, then: &dyn Fn(&mut Retries), signature: Signature, at: Instant| {
+        let mut retries = Retries::default();
+        for began in (0..FAILURES_BEFORE_TURN).map(|number| start + step * number) {
+            retries.fail(own, began, began + attempt);
+            retries.end(own, attempt / 10, true);
+        }
+        then(&mut retries);
+        retries.earned_turn(signature, at).is_some()
+    };
+    assert!(earns(attempt, &|_| (), own, now));
+    assert!(!earns(attempt / 2, &|_| (), own, now), "overlapping attempts");
+    assert!(!earns(attempt, &|_| (), Signature { catalog_version: 1, ..own }, now));
+    assert!(!earns(attempt, &|_| (), own, now + LONGEST_PAUSE));
+    assert!(!earns(attempt, &|retries| retries.end(own, attempt, false), own, now));
+    assert!(!earns(attempt, &|retries| (0..10).for_each(|_| retries.end(own, ALLOWANCE / 10, true)), own, now));
+    let crowd = |retries: &mut Retries| {
+        (1..=SERIES_LIMIT as u64).for_each(|hash| retries.fail(Signature { hash, ..own }, now, now + attempt));
+    };
+    assert!(!earns(attempt, &crowd, own, now));
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlState};
+use alluvium_base::interrupt::Signature;
 use alluvium_base::store::{
     Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions,
     WaitPolicy,
@@ -178,4 +179,23 @@ fn a_session_that_keeps_failing_runs_alone() {
         std::thread::sleep(Duration::from_millis(100));
         world.commit(&starving).expect("the rival waits");
     });
+}
+
+#[test]
+fn a_transaction_that_keeps_failing_in_new_sessions_runs_alone() {
+    let world = World::new(256);
+    let gets_through = (1..=20).any(|process| {
+        let tree = world.tree();
+        let (pivot, rival) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
+        pivot.interrupt().set_signature(Signature { hash: 1, catalog_version: 1 });
+        rival.interrupt().set_lock_timeout_ms(1);
+        derive(&pivot, tree, b"x", b"y").expect("no conflict");
+        match derive(&rival, tree, b"y", b"x") {
+            Ok(()) => world.commit(&rival).expect("the first to commit"),
+            Err(error) => assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE),
+        }
+        std::thread::sleep(Duration::from_millis(70));
+        world.commit(&pivot).is_ok()
+    });
+    assert!(gets_through);
 }
