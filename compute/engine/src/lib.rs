@@ -21,9 +21,8 @@
 //! - A large transaction spills its writes to sorted runs. Its commit rebuilds the leaves on new pages outside the
 //!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large.rs`). Bulk loads and index builds are
 //!   attached in the same way.
-//! - Rows have no version, so write conflicts are detected by key and value. Changes of primary keys, and updates that
-//!   change nothing, are tracked in bounded memory (`compute/engine/src/transaction/moved_rows.rs`); beyond the bound, writers
-//!   get 40001.
+//! - Write conflicts are detected by key and row version. Changes of primary keys are tracked in memory and on local disk
+//!   (`compute/engine/src/transaction/moved_rows/`); beyond the bounds, writers get 40001.
 //! - SERIALIZABLE is serializable snapshot isolation (`compute/engine/src/serializable/`). The log's order need not be a
 //!   serial order, so replicas read at safe snapshots. Code that reads a copy of rows must call
 //!   `Statement::note_read_of_copy`.

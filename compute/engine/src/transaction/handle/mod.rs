@@ -443,7 +443,7 @@ impl Transaction for EngineTransaction {
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
         if state.trees.own(tree).is_none() || state.moves.has_cursor() {
-            state.moves.push(tree, from, to);
+            state.moves.push(tree, from, to, || self.engine.spilling.new_space());
         }
     }
 

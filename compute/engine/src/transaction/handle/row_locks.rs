@@ -152,7 +152,8 @@ impl EngineTransaction {
     pub(super) fn publish_moves(&self, state: &mut State, committed: Option<Lsn>) {
         let engine = &self.engine;
         if let Some(lsn) = committed.filter(|_| !state.moves.is_empty()) {
-            engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, engine.cache.oldest_snapshot());
+            let space = || engine.spilling.new_space();
+            engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, engine.cache.oldest_snapshot(), space);
         }
     }
 

@@ -1,0 +1,323 @@
+//! Forwarding addresses of rows whose primary key has changed.
+//!
+//! A row is stored under its key, so a new key looks like a delete and an insert. A READ COMMITTED writer that has found the
+//! row in its snapshot must still reach it. Commits therefore publish their moves before they release their locks. Only running
+//! statements and cursors ask for them, so they are not durable. Those that exceed the memory go to local disk. If that fails, the
+//! answer is [`Location::Unknown`]. Row versions cannot replace this record: all rows that a transaction inserts have one origin.
+
+mod spilled;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use alluvium_base::store::CursorMark;
+use alluvium_storage::spill::{SpillError, SpillSpace};
+use alluvium_storage::{Lsn, TreeId};
+use bytes::Bytes;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use self::spilled::SpilledMoves;
+
+/// Memory for the moves of one transaction.
+const TRANSACTION_LIMIT_BYTES: usize = 4 << 20;
+/// Memory for committed moves.
+const LIMIT_BYTES: usize = 4 * TRANSACTION_LIMIT_BYTES;
+/// Runs of committed moves, each of which is an open file.
+const RUN_LIMIT: usize = 128;
+/// The cost of a move besides its keys.
+const MOVE_OVERHEAD_BYTES: usize = 256;
+
+struct Move {
+    tree: TreeId,
+    from: Bytes,
+    to: Bytes,
+}
+
+impl Move {
+    fn bytes(&self) -> usize {
+        self.from.len() + self.to.len() + MOVE_OVERHEAD_BYTES
+    }
+}
+
+/// The moves of one transaction, in order.
+#[derive(Default)]
+pub(super) struct Moves {
+    /// The moves before those of `list`.
+    spilled: Vec<SpilledMoves>,
+    list: Vec<Move>,
+    bytes: usize,
+    /// Trees with moves that exceeded the limit.
+    incomplete: Vec<TreeId>,
+    /// The number of those moves.
+    unrecorded: u64,
+    has_cursor: bool,
+}
+
+impl Moves {
+    pub(super) fn push(
+        &mut self,
+        tree: TreeId,
+        from: &[u8],
+        to: &[u8],
+        space: impl FnOnce() -> Option<Arc<SpillSpace>>,
+    ) {
+        if self.bytes >= TRANSACTION_LIMIT_BYTES
+            && self.incomplete.is_empty()
+            && let Some(space) = space()
+            && let Err(error) = self.spill(&space)
+        {
+            tracing::warn!(%error, "cannot spill a transaction's changes of primary keys");
+        }
+        if self.bytes < TRANSACTION_LIMIT_BYTES {
+            let moved = Move { tree, from: Bytes::copy_from_slice(from), to: Bytes::copy_from_slice(to) };
+            self.bytes += moved.bytes();
+            self.list.push(moved);
+            return;
+        }
+        self.unrecorded += 1;
+        if !self.incomplete.contains(&tree) {
+            self.incomplete.push(tree);
+        }
+    }
+
+    /// Writes the list to a run, and merges runs of similar size.
+    #[cold]
+    fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<(), SpillError> {
+        let numbers = self.spilled_count()..self.mark();
+        let positions = numbers.clone().map(|number| (Lsn::ZERO, number));
+        self.spilled.push(SpilledMoves::write(positions.zip(&self.list), numbers, space)?);
+        self.list.clear();
+        self.bytes = 0;
+        while let [.., older, newer] = &self.spilled[..]
+            && older.numbers.len() < 2 * newer.numbers.len()
+        {
+            let merged = older.merge(newer, space)?;
+            self.spilled.truncate(self.spilled.len() - 2);
+            self.spilled.push(merged);
+        }
+        Ok(())
+    }
+
+    fn spilled_count(&self) -> usize {
+        self.spilled.last().map_or(0, |run| run.numbers.end)
+    }
+
+    /// A position for [`Moves::locate`].
+    pub(super) fn mark_cursor(&mut self, snapshot: Option<Lsn>) -> CursorMark {
+        self.has_cursor = true;
+        CursorMark { snapshot, recorded_moves: self.mark(), unrecorded_moves: self.unrecorded }
+    }
+
+    /// Whether moves matter even in trees that no other transaction sees.
+    pub(super) fn has_cursor(&self) -> bool {
+        self.has_cursor
+    }
+
+    /// Follows the row at `key` through the moves after `mark`.
+    pub(super) fn locate(&self, tree: TreeId, key: &Bytes, mark: CursorMark) -> Location {
+        if self.unrecorded > mark.unrecorded_moves && self.incomplete.contains(&tree) {
+            return Location::Unknown;
+        }
+        let (mut reached, mut from) = (key.clone(), mark.recorded_moves);
+        for run in &self.spilled {
+            loop {
+                match run.next_event(tree, &reached, (Lsn::ZERO, from)) {
+                    Ok(Some(((_, number), Some(to)))) => (reached, from) = (to, number + 1),
+                    Ok(Some((_, None))) => return Location::Replaced,
+                    Ok(None) => break,
+                    Err(error) => return unreadable(&error),
+                }
+            }
+        }
+        let (mut present, skipped) = (&reached, from.saturating_sub(self.spilled_count()));
+        for moved in self.list.iter().skip(skipped).filter(|moved| moved.tree == tree) {
+            if moved.from == *present {
+                present = &moved.to;
+            } else if moved.to == *present {
+                return Location::Replaced;
+            }
+        }
+        if present == key { Location::Same } else { Location::Moved(present.clone()) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.list.is_empty() && self.spilled.is_empty() && self.incomplete.is_empty()
+    }
+
+    /// A position for [`Moves::rollback_to`].
+    pub(super) fn mark(&self) -> usize {
+        self.spilled_count() + self.list.len()
+    }
+
+    pub(super) fn rollback_to(&mut self, mark: usize) {
+        // Moves beyond the limit come after all those in the list.
+        if mark < self.mark() {
+            self.incomplete.clear();
+        }
+        self.spilled.retain(|run| run.numbers.start < mark);
+        if let Some(run) = self.spilled.last_mut() {
+            run.numbers.end = run.numbers.end.min(mark);
+        }
+        let kept = (mark - self.spilled_count()).min(self.list.len());
+        self.bytes -= self.list.drain(kept..).map(|moved| moved.bytes()).sum::<usize>();
+    }
+}
+
+/// The present place of a row that a snapshot shows.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    /// At the same key, unless it was deleted.
+    Same,
+    /// At this key, unless it was deleted.
+    Moved(Bytes),
+    /// Deleted: another row has moved to its key.
+    Replaced,
+    /// Some moves in its tree since the snapshot are not remembered.
+    Unknown,
+    /// In another partition.
+    OtherTree,
+}
+
+/// The commit of a move, and its number within that commit.
+type Position = (Lsn, usize);
+
+/// A departure from a key, with the new key, or an arrival at it.
+type Event = (Position, Option<Bytes>);
+
+#[cold]
+fn unreadable(error: &SpillError) -> Location {
+    tracing::warn!(%error, "cannot read spilled changes of primary keys");
+    Location::Unknown
+}
+
+/// The committed moves of a compute.
+#[derive(Default)]
+pub(crate) struct MovedRows {
+    /// The newest commit with moves: later snapshots need not take the mutex.
+    last_lsn: AtomicU64,
+    history: Mutex<History>,
+}
+
+#[derive(Default)]
+struct History {
+    /// Departures from a key, with the new key, and arrivals at it.
+    events: BTreeMap<(TreeId, Bytes, Position), Option<Bytes>>,
+    /// Oldest first.
+    moves: VecDeque<(Position, Move)>,
+    bytes: usize,
+    /// Further moves, in order of publication.
+    spilled: VecDeque<SpilledMoves>,
+    /// For each tree, the newest commit of which moves are missing.
+    incomplete: HashMap<TreeId, Lsn>,
+}
+
+impl MovedRows {
+    /// Adds the moves of a commit that still holds its locks, and forgets those that every snapshot shows.
+    pub(super) fn publish(
+        &self,
+        moves: Moves,
+        commit: Lsn,
+        oldest_snapshot: Lsn,
+        space: impl FnOnce() -> Option<Arc<SpillSpace>>,
+    ) {
+        let first_number = moves.spilled_count();
+        let history = &mut *self.history.lock();
+        moves.incomplete.into_iter().for_each(|tree| history.set_incomplete(tree, commit));
+        for mut run in moves.spilled {
+            run.commit = commit;
+            history.spilled.push_back(run);
+        }
+        history.bytes += moves.bytes;
+        for (number, moved) in moves.list.into_iter().enumerate() {
+            let position = (commit, first_number + number);
+            history.events.insert((moved.tree, moved.from.clone(), position), Some(moved.to.clone()));
+            history.events.insert((moved.tree, moved.to.clone(), position), None);
+            history.moves.push_back((position, moved));
+        }
+        history.trim(oldest_snapshot, usize::MAX);
+        if history.bytes > LIMIT_BYTES {
+            if let Some(space) = space()
+                && let Err(error) = history.spill(&space)
+            {
+                tracing::warn!(%error, "cannot spill committed changes of primary keys");
+            }
+            // After a failure, this leaves room for many commits before the next try.
+            history.trim(oldest_snapshot, LIMIT_BYTES - TRANSACTION_LIMIT_BYTES);
+        }
+        self.last_lsn.fetch_max(commit.0, Ordering::AcqRel);
+    }
+
+    /// Follows the row that `snapshot` shows at `key`. The answer is stable only under the lock of the key that it names.
+    #[inline]
+    pub(super) fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Location {
+        if self.last_lsn.load(Ordering::Acquire) <= snapshot.0 {
+            return Location::Same;
+        }
+        self.history.lock().locate(tree, key, snapshot).unwrap_or_else(|error| unreadable(&error))
+    }
+}
+
+impl History {
+    fn set_incomplete(&mut self, tree: TreeId, commit: Lsn) {
+        let newest = self.incomplete.entry(tree).or_insert(commit);
+        *newest = commit.max(*newest);
+    }
+
+    fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<(), SpillError> {
+        let moves = self.moves.iter().map(|(position, moved)| (*position, moved));
+        self.spilled.push_back(SpilledMoves::write(moves, 0..usize::MAX, space)?);
+        self.moves.clear();
+        self.events.clear();
+        self.bytes = 0;
+        Ok(())
+    }
+
+    fn trim(&mut self, oldest_snapshot: Lsn, limit_bytes: usize) {
+        self.spilled.retain(|run| run.commit > oldest_snapshot);
+        while self.spilled.len() > RUN_LIMIT
+            && let Some(run) = self.spilled.pop_front()
+        {
+            run.trees.iter().for_each(|tree| self.set_incomplete(*tree, run.commit));
+        }
+        while (self.bytes > limit_bytes || self.moves.front().is_some_and(|((lsn, _), _)| *lsn <= oldest_snapshot))
+            && let Some((position, moved)) = self.moves.pop_front()
+        {
+            self.bytes -= moved.bytes();
+            self.set_incomplete(moved.tree, position.0);
+            self.events.remove(&(moved.tree, moved.from, position));
+            self.events.remove(&(moved.tree, moved.to, position));
+        }
+        self.incomplete.retain(|_, commit| *commit > oldest_snapshot);
+    }
+
+    /// The first event of a key at `from` or later.
+    fn next_event(&self, tree: TreeId, key: &Bytes, from: Position) -> Result<Option<Event>, SpillError> {
+        let next = self.events.range((tree, key.clone(), from)..).next();
+        let mut first =
+            next.filter(|(event, _)| event.0 == tree && event.1 == *key).map(|(event, to)| (event.2, to.clone()));
+        for run in &self.spilled {
+            first = first.into_iter().chain(run.next_event(tree, key, from)?).min();
+        }
+        Ok(first)
+    }
+
+    fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Location, SpillError> {
+        if self.incomplete.get(&tree).is_some_and(|commit| *commit > snapshot) {
+            return Ok(Location::Unknown);
+        }
+        let (mut present, mut from) = (Bytes::copy_from_slice(key), (snapshot, usize::MAX));
+        loop {
+            match self.next_event(tree, &present, from)? {
+                Some((_, Some(to))) if to.is_empty() => return Ok(Location::OtherTree),
+                Some(((commit, number), Some(to))) => (present, from) = (to, (commit, number + 1)),
+                Some((_, None)) => return Ok(Location::Replaced),
+                None if present == key => return Ok(Location::Same),
+                None => return Ok(Location::Moved(present)),
+            }
+        }
+    }
+}
