@@ -334,3 +334,37 @@ async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
     pages.stop();
     log.store.shutdown();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waits_that_keep_their_threads_leave_some_for_other_sessions() {
+    const WAITERS: i64 = 115;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let options = ["--replicas", "1", "--read-listen", "127.0.0.1:0", "--max-connections", "120"];
+    let program = Program::start_with(directory.path(), &options);
+    let reads = program.address_of("reads");
+    let holders = [program.connect().await, reader(reads).await];
+    for holder in &holders {
+        holder.batch_execute("SELECT pg_advisory_lock(1)").await.expect("a free lock");
+    }
+    let scenario = async {
+        let mut waiters = Vec::new();
+        for _ in 0..WAITERS {
+            for client in [program.connect().await, reader(reads).await] {
+                let block = "DO 'BEGIN PERFORM random(); PERFORM pg_advisory_xact_lock(1); END'";
+                waiters.push(tokio::spawn(async move { client.batch_execute(block).await }));
+            }
+        }
+        for holder in &holders {
+            while number(holder, "SELECT count(*) FROM pg_locks WHERE NOT granted").await < WAITERS {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        for holder in &holders {
+            holder.batch_execute("SELECT pg_advisory_unlock(1)").await.expect("it is released");
+        }
+        for waiter in waiters {
+            waiter.await.expect("no panic").expect("it gets the lock");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), scenario).await.expect("the server keeps answering");
+}

@@ -111,7 +111,8 @@ pub fn run(arguments: DevArguments) -> Result<(), String> {
     crate::process::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
-    shell::run(arguments.front.blocking_threads(), serve(arguments))
+    // Each replica admits as many connections as the primary. Without a spare thread, the workers would stop.
+    shell::run(arguments.front.blocking_threads() * (1 + MAX_REPLICAS as usize), serve(arguments))
 }
 
 async fn serve(arguments: DevArguments) -> Result<(), String> {
