@@ -239,7 +239,10 @@ impl<'a> DdlTransaction<'a> {
             let only_uses = matches!(mode, TableLockMode::AccessShare | TableLockMode::ShareUpdateExclusive);
             return if only_uses || is_temporary_oid(oid) { Ok(()) } else { self.require_primary() };
         }
-        self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block).map(drop)
+        self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block)?;
+        // A suspension would roll the statement back, and so release this lock.
+        self.context.transaction.interrupt().suspension.forbid();
+        Ok(())
     }
 
     /// Locks a name that is to be taken, and reads the catalog again: two sessions creating the same name

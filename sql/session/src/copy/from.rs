@@ -97,7 +97,15 @@ impl Session {
                 SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security");
             return Err(error.with_hint("Use INSERT statements instead."));
         }
-        let table = if self.give_new_trees(&table)? { self.copied_table(table_name, "to")? } else { table };
+        let suspension = &runner.context.interrupt.suspension;
+        let may_suspend = suspension.spend();
+        // Only the first attempt tries to get new trees, so its failure need not forbid a second one.
+        let table = if !suspension.has_request() && self.give_new_trees(&table)? {
+            self.copied_table(table_name, "to")?
+        } else {
+            suspension.allow(u32::from(may_suspend));
+            table
+        };
         let positions = column_positions(&table, columns)?;
         // What an INSERT of one row of parameters would do with defaults, coercions and checks, COPY does.
         let names: Vec<String> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
@@ -111,6 +119,7 @@ impl Session {
         };
         let (prepared, eval) = self.prepare_internal(&insert)?;
         let plan = runner.locked_plan(&prepared, &[])?;
+        suspension.forbid();
         let Node::Insert(insert) = &plan.planned.plan.node else {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };

@@ -20,9 +20,12 @@ impl Runner {
     pub fn run_command(&self, parsed: &ParsedStatement) -> Result<String> {
         let tag = match &parsed.ast {
             Statement::Ddl(statement) => {
-                return Ok(self
-                    .with_ddl(|context| alluvium_ddl::execute_with(statement, &parsed.source, None, context))?
-                    .0);
+                let suspension = &self.context.interrupt.suspension;
+                let may_suspend = suspension.spend();
+                return self.with_ddl(|context| {
+                    suspension.allow(u32::from(may_suspend));
+                    alluvium_ddl::execute_with(statement, &parsed.source, None, context).map(|tag| tag.0)
+                });
             }
             Statement::Lock(lock) => self.lock_tables(lock).map(|()| "LOCK TABLE")?,
             Statement::SetConstraints { names, deferred } => {
@@ -89,6 +92,10 @@ impl Runner {
         let is_nested = self.context.is_in_ddl.swap(true, Ordering::Relaxed);
         let result = run(&context);
         self.context.is_in_ddl.store(is_nested, Ordering::Relaxed);
+        // The next attempt gives the notices again.
+        if result.as_ref().is_err_and(SqlError::is_suspended) {
+            return result;
+        }
         for notice in notices.into_inner() {
             self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
         }

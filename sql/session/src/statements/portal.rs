@@ -432,10 +432,15 @@ impl Session {
             } else {
                 let parsed = parsed_statement(&prepared);
                 let ran = match &parsed.ast {
+                    Statement::Execute(execute) => return self.execute_sql(name, execute, parsed, limit, sink),
                     Statement::Call(_) => self.run_call(&prepared, parsed, parameters, sink),
                     Statement::Do(code) => Nested::in_session(self, parsed, sink)?
                         .run_do(code, &parsed.source)
                         .and_then(|()| crate::utility::done("DO")),
+                    // Routines also call `run_utility` for COPY, and cannot be suspended.
+                    Statement::Copy(_) => {
+                        self.attempt(|session| session.run_utility(parsed, &parameters, &prepared.parameters))
+                    }
                     _ => self.run_utility(parsed, &parameters, &prepared.parameters),
                 };
                 match ran? {
@@ -473,7 +478,7 @@ impl Session {
     }
 
     /// One attempt to start a portal's plan and to give its first rows. A suspension leaves the portal new.
-    fn first_fetch(
+    pub(super) fn first_fetch(
         &mut self,
         name: &str,
         prepared: &Prepared,
@@ -539,7 +544,10 @@ impl Session {
 
     pub(crate) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<State> {
         let plan = self.runner()?.locked_plan(prepared, &parameters)?;
-        self.start_locked_plan(&plan, parameters)
+        // Only `first_fetch` keeps the snapshot for another attempt.
+        self.context.interrupt.suspension.forbid();
+        let execution = self.open_plan(&plan, parameters, None)?;
+        self.run_opened(&plan, execution, |_| ())
     }
 
     /// Starts a query whose rows SQL reads.
@@ -549,11 +557,6 @@ impl Session {
         };
         running.suspend(&self.context)?;
         Ok(running.into_cursor(0, keep))
-    }
-
-    pub(crate) fn start_locked_plan(&mut self, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<State> {
-        let execution = self.open_plan(plan, parameters, None)?;
-        self.run_opened(plan, execution, |_| ())
     }
 
     fn open_plan(

@@ -6,14 +6,20 @@
 //! No side effect is repeated. `nextval` gives the values of the earlier attempts again. Anything else that has one, or might
 //! have one, first calls `Suspension::forbid`: routines, triggers, notices, `random`, and most functions of the session. Later waits
 //! then take a thread. The clock and new UUIDs are read anew, which no client can tell from a slower first attempt.
+//!
+//! DDL and COPY are suspended only before they have read or written a row, and then start from the beginning.
+
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Oid;
 use alluvium_executor::Execution;
+use alluvium_syntax::ast::{Ddl, Execute, ObjectKind, ParsedStatement};
+use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 
 use super::simple::Unstarted;
-use crate::{Session, SessionContext};
+use crate::{Fetched, Prepared, RowSink, Session, SessionContext};
 
 /// Suspensions of one statement. This and the next two bound the work that is repeated.
 const MAX_SUSPENSIONS: u32 = 8;
@@ -30,6 +36,8 @@ pub(crate) struct Restart {
     /// The execution, if the statement had its table locks, and whether it ran as point work. Its plan is in its portal.
     pub(super) execution: Option<(Execution, bool)>,
     pub(super) unstarted: Option<Unstarted>,
+    /// The values of the arguments of an EXECUTE, and its statement.
+    executed: Option<(Arc<[Datum]>, Arc<Prepared>)>,
     /// The beginning of the first fetch, so that the statistics count the waits.
     pub(super) begun_us: Option<i64>,
 }
@@ -63,6 +71,31 @@ impl Session {
             self.end_attempts();
         }
         outcome
+    }
+
+    /// The first fetch of a portal with SQL's EXECUTE. The arguments are evaluated once, before the first attempt.
+    pub(super) fn execute_sql(
+        &mut self,
+        portal: &str,
+        execute: &Execute,
+        parsed: &ParsedStatement,
+        limit: &mut u64,
+        sink: &mut dyn RowSink,
+    ) -> Result<Fetched> {
+        self.check_acceptable(Some(&parsed.ast))?;
+        let (values, prepared) = if let Some(executed) = self.restart.executed.take() {
+            executed
+        } else {
+            let named = self.named_statement(&execute.name.name)?;
+            let values = self.runner()?.execute_values(&named.prepared, execute, parsed)?;
+            self.portals.get_mut(portal).expect("still there").runs = Some(named.runs);
+            (values, named.prepared)
+        };
+        let fetched = self.attempt(|session| session.first_fetch(portal, &prepared, values.clone(), limit, sink));
+        if fetched.as_ref().is_err_and(SqlError::is_suspended) {
+            self.restart.executed = Some((values, prepared));
+        }
+        fetched
     }
 
     #[cold]
@@ -106,6 +139,15 @@ impl SessionContext {
         }
         Ok(value)
     }
+}
+
+/// Whether DDL only looks up names before its first lock, and runs in one transaction.
+pub(crate) fn begins_with_lock(statement: &Ddl) -> bool {
+    let locks_relation = match statement {
+        Ddl::Drop(objects) => matches!(objects.kind, ObjectKind::Table | ObjectKind::View | ObjectKind::Index),
+        other => matches!(other, Ddl::AlterTable(_) | Ddl::CreateIndex(_) | Ddl::Truncate(_)),
+    };
+    locks_relation && alluvium_ddl::forbidden_in_block(statement).is_none()
 }
 
 /// Whether a second attempt may call a function again. Advisory locks of the session forbid it once they are counted.

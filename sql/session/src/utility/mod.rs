@@ -23,6 +23,7 @@ use super::cursors::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::runner::Runner;
 use super::statements::prepared::{duplicate_statement, is_plannable, text_column};
+use super::statements::restart::begins_with_lock;
 use super::{Columns, Fetched, Prepared, Session, SessionContext, Severity};
 
 /// The result of a utility statement.
@@ -33,7 +34,7 @@ pub(super) enum Utility {
         rows: Vec<Row>,
         tag: String,
     },
-    /// A plan that runs in the portal (EXECUTE).
+    /// A plan that runs in the portal.
     Running(super::statements::portal::State),
 }
 
@@ -88,7 +89,6 @@ impl Session {
             Statement::Prepare(prepare) => {
                 self.runner()?.prepare_by_sql(prepare, parsed).and_then(|()| done("PREPARE"))
             }
-            Statement::Execute(execute) => self.execute_sql(execute, parsed),
             Statement::Deallocate(None) => {
                 self.close_statements();
                 done("DEALLOCATE ALL")
@@ -144,9 +144,15 @@ impl Session {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
+                let run = |session: &mut Self| {
+                    session.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))
+                };
+                let tag = if begins_with_lock(statement) { self.attempt(run) } else { run(self) };
+                done(&tag?)
             }
-            Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO must run in a portal")),
+            Statement::Call(_) | Statement::Do(_) | Statement::Execute(_) => {
+                Err(SqlError::internal("CALL, DO and EXECUTE must run in a portal"))
+            }
             // Whatever its outcome, it ends the transaction block.
             Statement::Unsupported(statement) if statement.feature == Unsupported::PREPARE_TRANSACTION => {
                 self.abort_transaction();
@@ -194,16 +200,6 @@ impl Session {
             TransactionControl::Release(name) => self.release_savepoint(&name.name).map(|()| "RELEASE"),
             TransactionControl::RollbackTo(name) => self.rollback_to_savepoint(&name.name).map(|()| "ROLLBACK"),
         }
-    }
-
-    /// SQL's EXECUTE.
-    fn execute_sql(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<Utility> {
-        let named = self.named_statement(&execute.name.name)?;
-        let runner = self.runner()?;
-        let values = runner.execute_values(&named.prepared, execute, parsed)?;
-        let plan = runner.locked_plan(&named.prepared, &values)?;
-        named.runs.note(&plan);
-        Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
     }
 
     /// The statement that an EXECUTE names, and the values that it gives.

@@ -79,6 +79,13 @@ impl Client {
         self.send(&messages.concat()).await
     }
 
+    /// Sends CopyData and CopyDone, and returns the [`Client::answer`].
+    pub async fn copy(&mut self, lines: &str) -> String {
+        let messages = [message(b'd', &[lines.as_bytes()]), message(b'c', &[])];
+        self.pipe.write_all(&messages.concat()).await.expect("it is sent");
+        self.answer().await
+    }
+
     async fn send(&mut self, bytes: &[u8]) -> String {
         self.pipe.write_all(bytes).await.expect("it is sent");
         self.outcome().await

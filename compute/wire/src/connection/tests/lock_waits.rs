@@ -103,3 +103,58 @@ async fn a_statement_waits_in_place_after_a_side_effect_or_much_work() {
         assert_eq!(waiter.outcome().await, if key < 8 { WAITING } else { "55P03" });
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn execute_keeps_its_arguments_and_its_snapshot() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    holder.check("CREATE SEQUENCE s", "CREATE SEQUENCE").await;
+    waiter.check("PREPARE p (bigint) AS UPDATE t SET n = n + $1 RETURNING n", "PREPARE").await;
+    for (held, expected) in [
+        ("UPDATE t SET n = 10 WHERE id = 2; INSERT INTO t VALUES (3, 0)", "1 11 UPDATE 2"),
+        ("LOCK t; DELETE FROM t WHERE id < 3", "2 UPDATE 1"),
+    ] {
+        holder.run(&format!("BEGIN; {held}")).await;
+        waiter.check("EXECUTE p (nextval('s'))", WAITING).await;
+        holder.check("COMMIT", "COMMIT").await;
+        assert_eq!(waiter.answer().await, expected);
+    }
+    waiter.check("SELECT generic_plans + custom_plans FROM pg_prepared_statements", "2 SELECT 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ddl_and_copy_are_suspended_at_their_first_lock() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    holder.check("BEGIN; LOCK t", "LOCK TABLE").await;
+    waiter.check("COPY t FROM STDIN", WAITING).await;
+    holder.check("COMMIT", "COMMIT").await;
+    assert_eq!(waiter.copy("3\t0\n").await, "COPY 1");
+    for (held, statement, expected) in [
+        ("LOCK t; DELETE FROM t WHERE id > 1", "COPY t TO STDOUT", "COPY 1"),
+        ("INSERT INTO t VALUES (2, 0)", "CREATE UNIQUE INDEX ON t (n)", "23505"),
+        ("INSERT INTO t VALUES (3, NULL)", "ALTER TABLE t ALTER n SET NOT NULL", "23502"),
+        ("SELECT n FROM t", "TRUNCATE t", "TRUNCATE TABLE"),
+        ("ALTER TABLE t RENAME TO u", "TRUNCATE t", "42P01"),
+        ("SELECT n FROM u", "DROP TABLE IF EXISTS t, u", "DROP TABLE"),
+    ] {
+        holder.run(&format!("BEGIN; {held}")).await;
+        waiter.check(statement, WAITING).await;
+        holder.check("COMMIT", "COMMIT").await;
+        assert_eq!(waiter.answer().await, expected, "{statement}");
+        assert!(server.store.locks().is_empty(), "{statement}");
+    }
+}
+
+/// A wait in place shows as a lock timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn later_locks_and_nested_statements_wait_in_place() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    holder.check("CREATE TABLE u (id int)", "CREATE TABLE").await;
+    holder.check("BEGIN; DELETE FROM t", "DELETE 2").await;
+    waiter.check("SET lock_timeout = '200ms'", "SET").await;
+    for statement in ["TRUNCATE u, t", "COPY (DELETE FROM t RETURNING n) TO STDOUT", "DO 'BEGIN TRUNCATE t; END'"] {
+        waiter.check(statement, "55P03").await;
+    }
+}
