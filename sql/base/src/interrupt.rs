@@ -35,7 +35,9 @@ pub enum InterruptReason {
 /// The marks by which the retry of a serializable transaction is recognised in another session.
 #[derive(Clone, Copy, Debug)]
 pub struct Signature {
-    /// A hash of the database, the login role and the first statement without its literals.
+    /// The OID of the database.
+    pub database: u32,
+    /// A hash of the login role and the first statement without its literals.
     pub hash: u64,
     /// The version of the store's catalog at that statement.
     pub catalog_version: u64,

@@ -490,9 +490,10 @@ impl SessionContext {
     #[cold]
     pub(super) fn sign_transaction(&self) {
         let query = self.activity.now.lock().query.clone();
-        let marks = (self.database, self.login_role.oid, alluvium_syntax::without_literals(&query));
+        let marks = (self.login_role.oid, alluvium_syntax::without_literals(&query));
         let hash = foldhash::quality::FixedState::default().hash_one(marks);
-        self.interrupt.set_signature(Signature { hash, catalog_version: self.server.store.catalog_version() });
+        let catalog_version = self.server.store.catalog_version();
+        self.interrupt.set_signature(Signature { database: self.database, hash, catalog_version });
     }
 
     /// Whether the client has asked for notices of a severity.

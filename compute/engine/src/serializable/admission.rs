@@ -4,7 +4,7 @@
 //! session gets a turn: new writers wait before their snapshots, and it takes its own when the running ones have ended. It then has no
 //! conflict out, and cannot fail. These waits are unknown to deadlock detection, so they end after a time.
 //!
-//! Any role can fail on purpose, so all turns together get only a share of the time.
+//! Any role can fail on purpose, so a turn holds up only its own database, whose turns together get only a share of the time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +26,22 @@ pub(super) const LONGEST_TURN: Duration = Duration::from_secs(600);
 pub(super) const TIME_SHARE: u32 = 4;
 /// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
 pub(super) const SESSION_LIMIT: usize = 16_384;
+/// The databases that are remembered. Beyond it, those without a recent turn are forgotten.
+pub(super) const DATABASE_LIMIT: usize = 1024;
+
+/// The [`Admission`] of each database, by OID.
+#[derive(Default)]
+pub(super) struct Databases(BTreeMap<u32, Admission>);
+
+impl Databases {
+    pub(super) fn admission(&mut self, database: u32) -> &mut Admission {
+        if self.0.len() >= DATABASE_LIMIT && !self.0.contains_key(&database) {
+            let now = Instant::now();
+            self.0.retain(|_, admission| admission.repaid_at.is_some_and(|at| at > now));
+        }
+        self.0.entry(database).or_default()
+    }
+}
 
 /// Failed attempts in a row.
 #[derive(Default)]

@@ -48,6 +48,8 @@ enum Phase {
 struct Member {
     role: Role,
     phase: Phase,
+    /// `None`: it counts as a member of every database.
+    database: Option<u32>,
     /// A lower bound until [`Conflicts::set_snapshot`].
     snapshot: Lsn,
     /// It will not commit, so its reads do not count.
@@ -85,7 +87,12 @@ impl Conflicts {
     /// Adds a transaction whose snapshot will not be below `snapshot`.
     pub(super) fn join(&mut self, id: MemberId, role: Role, snapshot: Lsn) {
         let (reads, writes) = (Footprint::default(), Footprint::default());
-        self.members.insert(id, Member { role, phase: Phase::Running, snapshot, is_doomed: false, reads, writes });
+        let member = Member { role, phase: Phase::Running, database: None, snapshot, is_doomed: false, reads, writes };
+        self.members.insert(id, member);
+    }
+
+    pub(super) fn set_database(&mut self, id: MemberId, database: u32) {
+        self.member(id).database = Some(database);
     }
 
     /// The role of a transaction that imports a snapshot. `None`: no running one has kept the records that it needs.
@@ -112,6 +119,10 @@ impl Conflicts {
 
     pub(super) fn has_writers(&self) -> bool {
         self.members.values().any(Member::may_write)
+    }
+
+    pub(super) fn has_writers_in(&self, database: u32) -> bool {
+        self.members.values().any(|member| member.may_write() && member.database.is_none_or(|own| own == database))
     }
 
     /// Whether a writer is between [`Conflicts::begin_commit`] and its commit.

@@ -11,7 +11,7 @@ use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::admission::LONG_TURN;
+use super::admission::{Admission, LONG_TURN};
 use super::recording_cursor::Scan;
 use super::{MemberId, Role, Span, Target, Tracker};
 
@@ -46,6 +46,11 @@ impl Participant {
         })
     }
 
+    /// The OID of its database, or 0 without a signature.
+    fn database(&self) -> u32 {
+        self.signature.get().map_or(0, |signature| signature.database)
+    }
+
     /// Joins before the snapshot is taken, after any wait for a turn. Returns whether the snapshot should hold all applied commits,
     /// because it follows a failure or a wait that one of them may have caused.
     pub(crate) fn join(&self, role: Role, interrupt: &Interrupt) -> Result<bool> {
@@ -55,28 +60,39 @@ impl Participant {
         let (tracker, asked_at) = (&self.tracker, Instant::now());
         let (mut drain_until, mut has_waited) = (None::<Instant>, false);
         let signature = interrupt.signature().map(|signature| *self.signature.get_or_init(|| signature));
+        let (database, mut drains_all) = (self.database(), false);
         let is_retry = tracker.wait_until(interrupt, |state| {
             let now = Instant::now();
-            let of_retry = signature.and_then(|signature| state.admission.retries.earned_turn(signature, now));
-            let takes_turns = role == Role::Writer || of_retry.is_some() || state.admission.is_starving(self.process);
+            let admission = state.databases.admission(database);
+            let of_retry = signature.and_then(|signature| admission.retries.earned_turn(signature, now));
+            let takes_turns = role == Role::Writer || of_retry.is_some() || admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
-                if state.admission.must_wait(self.process, now) && !state.admission.is_overdue(asked_at, now) {
+                let holds_up =
+                    |turns: &Admission| turns.must_wait(self.process, now) && !turns.is_overdue(asked_at, now);
+                if holds_up(admission) || holds_up(&state.admission) {
                     has_waited = true;
                     return None;
                 }
-                let turn = state.admission.begin_turn(self.id, self.process, of_retry, now);
+                let earned = admission.begin_turn(self.id, self.process, of_retry, now);
+                let turn = earned.or_else(|| state.admission.begin_turn(self.id, self.process, None, now));
+                drains_all = earned.is_none();
                 drain_until = turn.map(|length| now + length.min(LONG_TURN) / 2);
             }
-            if drain_until.is_some_and(|end| now < end) && state.conflicts.has_writers() {
+            if drain_until.is_some_and(|end| now < end)
+                && (state.conflicts.has_writers_in(database) || drains_all && state.conflicts.has_writers())
+            {
                 return None;
             }
             // Read under the mutex, so that no horizon has been above it.
             state.conflicts.join(self.id, role, tracker.positions.durable());
+            state.conflicts.set_database(self.id, database);
             self.joined_at.get_or_init(|| now);
-            Some(state.admission.is_retry(self.process))
+            Some(admission.is_retry(self.process))
         });
         if is_retry.is_err() {
-            tracker.state.lock().admission.end(self.id, self.process, None);
+            let mut state = tracker.state.lock();
+            state.admission.end(self.id, self.process, None);
+            state.databases.admission(database).end(self.id, self.process, None);
         }
         Ok(is_retry? || has_waited || drain_until.is_some())
     }
@@ -181,15 +197,19 @@ impl Participant {
         let mut state = self.tracker.state.lock();
         let is_doomed = state.conflicts.leave(self.id, self.tracker.positions.durable());
         let has_failed = is_doomed || self.has_write_conflict.load(Ordering::Relaxed);
-        let held_turn = state.admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
+        let held_requested_turn = state.admission.end(self.id, self.process, None);
+        let admission = state.databases.admission(self.database());
+        let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
         if let Some(&signature) = self.signature.get() {
             if has_failed && !held_turn {
-                state.admission.retries.fail(signature, *joined_at, Instant::now());
+                admission.retries.fail(signature, *joined_at, Instant::now());
             } else {
-                state.admission.retries.end(signature, joined_at.elapsed(), held_turn);
+                admission.retries.end(signature, joined_at.elapsed(), held_turn);
             }
         }
-        if held_turn || self.writer().is_some() && !state.conflicts.has_writers() {
+        let is_drained = admission.is_closed(Instant::now()) && !state.conflicts.has_writers_in(self.database());
+        if held_turn || held_requested_turn || self.writer().is_some() && (is_drained || !state.conflicts.has_writers())
+        {
             self.tracker.ended.notify_all();
         }
         drop(state);

@@ -50,7 +50,7 @@ impl Tracker {
 
     /// Calls `write` with the row's value if that has changed; `None` deletes it. Called by the sequencer's holder.
     pub(crate) fn publish<E>(&self, write: impl FnOnce(Option<Lsn>) -> Result<(), E>) -> Result<(), E> {
-        let State { conflicts, admission, publication } = &mut *self.state.lock();
+        let State { conflicts, admission, publication, .. } = &mut *self.state.lock();
         let (last_commit, horizon) = (conflicts.safe.last_commit(), conflicts.horizon(self.positions.durable()));
         let is_busy = last_commit != publication.seen.0 || conflicts.has_committers();
         let value = conflicts.safe.newest(horizon).or_else(|| is_busy.then(|| self.positions.applied()));

@@ -13,7 +13,7 @@ use alluvium_storage::Lsn;
 use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
 
-use super::admission::Admission;
+use super::admission::{Admission, Databases};
 use super::conflicts::{Conflicts, MemberId};
 use super::publisher::Publication;
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
@@ -35,7 +35,10 @@ pub(crate) struct Tracker {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) conflicts: Conflicts,
+    /// The short turns that the publisher requests, which hold up all databases.
     pub(super) admission: Admission,
+    /// The turns that failures earn.
+    pub(super) databases: Databases,
     pub(super) publication: Publication,
 }
 

@@ -4,7 +4,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::interrupt::Signature;
+use alluvium_base::interrupt::{Interrupt, Signature};
 use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
 use tokio::time::Instant;
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use super::rows;
 use crate::log::positions::Positions;
 use crate::serializable::admission::{
-    Admission, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN, TIME_SHARE,
+    Admission, DATABASE_LIMIT, Databases, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN,
+    TIME_SHARE,
 };
 use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
@@ -20,7 +21,7 @@ use crate::serializable::key_map::KeyMap;
 use crate::serializable::publisher::STALLED_UPDATES;
 use crate::serializable::retries::{ALLOWANCE, LONGEST_PAUSE, Retries, SERIES_LIMIT};
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
-use crate::serializable::{MemberId, Role, Span, Tracker};
+use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 
 #[test]
 fn a_key_map_agrees_with_an_array() {
@@ -167,8 +168,36 @@ fn long_attempts_earn_a_long_turn() {
 }
 
 #[test]
+fn a_turn_concerns_only_its_database() {
+    let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
+    let joins = |database: u32, process: u32| {
+        let interrupt = Interrupt::default();
+        interrupt.set_signature(Signature { database, hash: 0, catalog_version: 0 });
+        interrupt.set_lock_timeout_ms(1);
+        Participant::new(tracker.clone(), process).join(Role::Writer, &interrupt).is_ok()
+    };
+    for _ in 0..FAILURES_BEFORE_TURN {
+        tracker.state.lock().databases.admission(1).end(MemberId(0), 1, Some(LONGEST_TURN));
+        tracker.state.lock().databases.admission(3).end(MemberId(0), 3, Some(LONGEST_TURN));
+    }
+    assert!(joins(1, 1) && joins(2, 2) && joins(3, 3));
+    assert!(!joins(1, 4) && joins(2, 5) && !joins(3, 6));
+}
+
+#[test]
+fn databases_beyond_the_limit_are_forgotten_unless_they_had_a_turn() {
+    let (mut databases, now) = (Databases::default(), Instant::now());
+    databases.admission(0).begin_turn(MemberId(0), 1, Some(LONGEST_TURN), now);
+    for database in 1..=DATABASE_LIMIT as u32 {
+        databases.admission(database).end(MemberId(1), 2, Some(LONG_TURN));
+    }
+    assert!(databases.admission(0).is_closed(now) && !databases.admission(1).is_retry(2));
+}
+
+#[test]
 fn retries_are_told_from_other_transactions() {
-    let (own, attempt, start) = (Signature { hash: 0, catalog_version: 0 }, Duration::from_millis(500), Instant::now());
+    let (own, attempt, start) =
+        (Signature { database: 0, hash: 0, catalog_version: 0 }, Duration::from_millis(500), Instant::now());
     let now = start + attempt * FAILURES_BEFORE_TURN;
     let earns = |step: Duration, then: &dyn Fn(&mut Retries), signature: Signature, at: Instant| {
         let mut retries = Retries::default();

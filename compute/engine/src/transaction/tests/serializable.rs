@@ -187,7 +187,7 @@ fn a_transaction_that_keeps_failing_in_new_sessions_runs_alone() {
     let gets_through = (1..=20).any(|process| {
         let tree = world.tree();
         let (pivot, rival) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
-        pivot.interrupt().set_signature(Signature { hash: 1, catalog_version: 1 });
+        pivot.interrupt().set_signature(Signature { database: 0, hash: 1, catalog_version: 1 });
         rival.interrupt().set_lock_timeout_ms(1);
         derive(&pivot, tree, b"x", b"y").expect("no conflict");
         match derive(&rival, tree, b"y", b"x") {
