@@ -146,7 +146,7 @@ impl Session {
     /// An empty table that no other session uses is given new trees, as TRUNCATE does: trees of this transaction
     /// are loaded in bulk, without holding all rows in memory until the commit. Whether it was done; when not,
     /// the rows go the way of INSERT.
-    fn give_new_trees(&mut self, table: &Table) -> Result<bool> {
+    fn give_new_trees(&mut self, table: &Arc<Table>) -> Result<bool> {
         let transaction = self.transaction()?.clone();
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)
@@ -155,20 +155,28 @@ impl Session {
             || transaction.options().read_only
             || self.context.tables_in_use().contains(&table.oid)
             || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
-            || !transaction.lock_table(
-                self.context.lock_space | u64::from(table.oid),
-                TableLockMode::AccessExclusive,
-                WaitPolicy::Skip,
-            )?
-            || !Arc::ptr_eq(&catalog, &self.context.catalog()?)
         {
             return Ok(false);
         }
-        let has_rows =
-            transaction.begin_statement_at_newest()?.scan(table.tree, KeyRange::ALL, Direction::Forward)?.advance()?;
-        if has_rows {
+        let key = self.context.lock_space | u64::from(table.oid);
+        let is_empty_under = |mode: TableLockMode| -> Result<bool> {
+            if !transaction.lock_table(key, mode, WaitPolicy::Skip)?
+                || !self.context.catalog()?.table(table.oid).is_some_and(|newest| Arc::ptr_eq(newest, table))
+            {
+                return Ok(false);
+            }
+            let statement = transaction.begin_statement_at_newest()?;
+            let has_rows = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?.advance()?;
+            Ok(!has_rows)
+        };
+        // The first look holds up no reader or writer. Its lock only keeps the tree from being dropped.
+        if !transaction.keep_locks_if(&mut || {
+            Ok(is_empty_under(TableLockMode::RowExclusive)? && is_empty_under(TableLockMode::AccessExclusive)?)
+        })? {
             return Ok(false);
         }
+        // The schema may have been renamed meanwhile.
+        let catalog = self.context.catalog()?;
         let schema = catalog.schema_name(table.schema).unwrap_or("public");
         let name = QualifiedName::new(Some(schema), &table.name);
         self.runner()?.with_ddl(|context| alluvium_ddl::refill(&name, context))?;
