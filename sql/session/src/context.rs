@@ -441,7 +441,7 @@ impl SessionContext {
             let state = self.state.lock();
             (state.transaction.is_some().then_some(state.transaction_started_us), state.is_first_message)
         };
-        let now = started.filter(|_| is_first_message).unwrap_or_else(|| (self.server.clock)());
+        let now = started.filter(|_| is_first_message).unwrap_or((self.server.clock)());
         (started.unwrap_or(now), now)
     }
 
