@@ -83,6 +83,8 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
     let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
+    // Registering a labelled series is too slow to repeat for each piece.
+    let mut ingested_lsn = None;
     loop {
         tokio::select! {
             piece = pieces.next() => {
@@ -115,7 +117,8 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                     shard.advance(until);
                     return Ok(());
                 }
-                metrics::gauge!(names::INGESTED_LSN, shard.labels()).set(shard.ingested().0 as f64);
+                let gauge = ingested_lsn.get_or_insert_with(|| metrics::gauge!(names::INGESTED_LSN, shard.labels()));
+                gauge.set(shard.ingested().0 as f64);
             }
             _ = age_check.tick() => {
                 if shard.log_wanted.swap(false, Ordering::Relaxed) {
