@@ -4,7 +4,7 @@
 //! its frame, and a sweep over the frames adds the marked ones later.
 
 use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::time::Duration;
 
 use alluvium_storage::PageNo;
@@ -23,6 +23,8 @@ const SWEPT_FRAMES: u32 = 1 << 17;
 pub(super) struct WorkingSet {
     /// By register and rank; 0 is never.
     last_seen: Box<[AtomicU32]>,
+    /// By register, one more than the highest rank ever seen. An estimate skips the ranks above.
+    used_ranks: Box<[AtomicU8]>,
     /// Seconds since the start, from 1.
     now: AtomicU32,
     /// The last frame swept.
@@ -32,7 +34,8 @@ pub(super) struct WorkingSet {
 impl WorkingSet {
     pub(super) fn new() -> Self {
         let last_seen = (0..REGISTERS * RANKS).map(|_| AtomicU32::new(0)).collect();
-        Self { last_seen, now: AtomicU32::new(1), hand: AtomicU32::new(0) }
+        let used_ranks = (0..REGISTERS).map(|_| AtomicU8::new(0)).collect();
+        Self { last_seen, used_ranks, now: AtomicU32::new(1), hand: AtomicU32::new(0) }
     }
 
     pub(super) fn add(&self, page: PageNo) {
@@ -40,6 +43,10 @@ impl WorkingSet {
         let rank = ((hash << REGISTER_BITS).leading_zeros() as usize).min(RANKS - 1);
         let register = (hash >> (u64::BITS - REGISTER_BITS)) as usize;
         self.last_seen[register * RANKS + rank].store(self.now.load(Ordering::Relaxed), Ordering::Relaxed);
+        let used = &self.used_ranks[register];
+        if usize::from(used.load(Ordering::Relaxed)) <= rank {
+            used.fetch_max(rank as u8 + 1, Ordering::Relaxed);
+        }
     }
 
     /// Distinct pages added in the last `seconds`.
@@ -47,7 +54,8 @@ impl WorkingSet {
         let since = u64::from(self.now.load(Ordering::Relaxed)).saturating_sub(seconds).max(1);
         let is_recent = |seen: &AtomicU32| u64::from(seen.load(Ordering::Relaxed)) >= since;
         let (mut sum, mut empty) = (0.0, 0);
-        for ranks in self.last_seen.chunks(RANKS) {
+        for (ranks, used) in self.last_seen.chunks(RANKS).zip(self.used_ranks.iter()) {
+            let ranks = &ranks[..usize::from(used.load(Ordering::Relaxed))];
             let highest = ranks.iter().rposition(is_recent).map_or(0, |rank| rank + 1);
             sum += 1.0 / (1u64 << highest) as f64;
             empty += u32::from(highest == 0);
