@@ -212,7 +212,8 @@ impl<'a> Fields<'a> {
         let end = self.rest.iter().position(|&byte| byte == 0).ok_or(Malformed::Unterminated)?;
         let text = self.take(end)?;
         self.take(1)?;
-        utf8(text)
+        // Most portal names are empty.
+        if text.is_empty() { Ok("") } else { utf8(text) }
     }
 
     /// A number of elements, each at least two bytes long: no vector outgrows its frame.

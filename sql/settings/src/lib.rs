@@ -25,7 +25,7 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::IsolationLevel;
@@ -375,6 +375,22 @@ impl Settings {
     /// Overwrites one that only the server changes (`transaction_isolation`, `in_hot_standby` …).
     pub fn overwrite(&mut self, name: &'static str, value: &str) {
         let position = definitions::position(name).unwrap_or_else(|| panic!("no setting {name}"));
+        self.overwrite_at(position, value);
+    }
+
+    /// Overwrites `transaction_isolation` and `transaction_read_only` without looking up their names each time.
+    pub fn overwrite_transaction_modes(&mut self, isolation: &str, read_only: bool) {
+        static POSITIONS: LazyLock<[usize; 2]> = LazyLock::new(|| {
+            ["transaction_isolation", "transaction_read_only"]
+                .map(|name| definitions::position(name).expect("the setting is defined"))
+        });
+        let [isolation_at, read_only_at] = *POSITIONS;
+        self.overwrite_at(isolation_at, isolation);
+        self.overwrite_at(read_only_at, if read_only { "on" } else { "off" });
+    }
+
+    #[inline]
+    fn overwrite_at(&mut self, position: usize, value: &str) {
         if &*self.current.texts[position] != value {
             self.assign(position, Arc::from(value), None);
         }

@@ -379,7 +379,8 @@ impl Session {
         }
         let spent_us = before_us + (self.context.server.clock)().saturating_sub(begun_us).max(0);
         if let Fetched::Complete(tag) = &fetched {
-            let counted = tag.rsplit_once(' ').and_then(|(command, rows)| Some((command, rows.parse::<u64>().ok()?)));
+            let space = tag.bytes().rposition(|byte| byte == b' ');
+            let counted = space.and_then(|at| Some((&tag[..at], tag[at + 1..].parse::<u64>().ok()?)));
             if !prepared.unchecked {
                 let rows = counted.map_or(0, |(_, rows)| rows);
                 let (role, database) = (self.context.role(), self.context.activity.database_oid);

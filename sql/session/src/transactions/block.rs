@@ -147,8 +147,7 @@ impl Session {
             let isolation = modes.isolation.unwrap_or(settings.typed().default_isolation);
             let standby = self.context.server.store.is_standby();
             let read_only = standby || modes.read_only.unwrap_or(settings.typed().default_read_only);
-            settings.overwrite("transaction_isolation", isolation_name(isolation));
-            settings.overwrite("transaction_read_only", if read_only { "on" } else { "off" });
+            settings.overwrite_transaction_modes(isolation_name(isolation), read_only);
             if modes.deferrable != self.deferrable {
                 self.deferrable = modes.deferrable;
                 let shown = if modes.deferrable == Some(true) { "on" } else { "off" };
