@@ -322,7 +322,7 @@ impl PageCache {
                 if let Some(frame) = self.evict_for_frame() {
                     return Ok(frame);
                 }
-                check_interrupt().map_err(CacheError::Interrupted)?;
+                check_interrupt().and_then(|()| self.positions.check()).map_err(CacheError::Interrupted)?;
                 if Instant::now() >= deadline {
                     return Err(CacheError::NoRoom);
                 }
@@ -367,7 +367,7 @@ impl PageCache {
             if Instant::now() >= deadline {
                 return Err(CacheError::NoRoom);
             }
-            check_interrupt().map_err(CacheError::Interrupted)?;
+            check_interrupt().and_then(|()| self.positions.check()).map_err(CacheError::Interrupted)?;
             self.evict_towards(wanted);
             reclamation::pin().flush();
             if self.pool.available() < wanted {

@@ -1,7 +1,9 @@
 //! The log positions that one compute's parts share.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::error::{Result, SqlError};
 use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
 
@@ -17,13 +19,15 @@ pub(crate) struct Positions {
     durable: CachePadded<AtomicU64>,
     /// End of the newest commit that was acknowledged before it was durable.
     acknowledged: CachePadded<AtomicU64>,
+    /// The reason why applied batches will never be durable.
+    failure: OnceLock<SqlError>,
 }
 
 impl Positions {
     /// All at the end of the log as it was found.
     pub(crate) fn new(end: Lsn) -> Self {
         let at = || CachePadded::new(AtomicU64::new(end.0));
-        Self { applied: at(), sealed: at(), shipped: at(), durable: at(), acknowledged: at() }
+        Self { applied: at(), sealed: at(), shipped: at(), durable: at(), acknowledged: at(), failure: OnceLock::new() }
     }
 
     /// End of the newest batch whose pages are in the cache.
@@ -71,6 +75,18 @@ impl Positions {
     pub(crate) fn set_visible(&self, lsn: Lsn) {
         self.set_sealed(lsn);
         self.acknowledged.store(lsn.0, Ordering::Release);
+    }
+
+    /// Records that writing has ended. The pages of undurable batches can then never be evicted.
+    pub(crate) fn fail(&self, error: &SqlError) {
+        if self.applied() > self.durable() {
+            self.failure.get_or_init(|| error.clone());
+        }
+    }
+
+    /// Fails if applied batches will never be durable.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.failure.get().cloned().map_or(Ok(()), Err)
     }
 
     /// By the shipper only; `lsn` is the end of a sealed group.

@@ -248,6 +248,7 @@ impl Shipper {
 
     /// Ends writing for good, with the error that later commits get.
     pub(crate) fn fail(&self, error: SqlError) {
+        self.positions.fail(&error);
         self.failure.lock().get_or_insert(error);
         self.failed.store(true, Ordering::Release);
         self.failed_notice.notify_waiters();

@@ -286,8 +286,7 @@ impl<'a> Running<'a> {
     fn failed(&self, error: &SqlError) {
         let is_conflict = [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&error.state());
         let is_unknown = error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN;
-        // The undurable pages of a fenced primary are never evicted, and can fill a small cache.
-        let is_fenced = (is_unknown || [SqlState::ADMIN_SHUTDOWN, SqlState::OUT_OF_MEMORY].contains(&error.state()))
+        let is_fenced = (is_unknown || error.state() == SqlState::ADMIN_SHUTDOWN)
             && self.run.record.lock().history.primaries.keys().any(|later| *later > self.node.number);
         assert!(!self.node.compute.is_replica() && (is_conflict || is_fenced), "transaction {}: {error}", self.place);
         if !is_unknown {
