@@ -23,7 +23,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::persistence::counter::OidAllocator;
-use super::persistence::object::{Object, ObjectKey};
+use super::persistence::object::{Object, ObjectKey, decode_row};
 use super::persistence::transaction_number::TransactionNumbers;
 use super::relations::analyses::Analyses;
 use super::relations::progress::IndexBuilds;
@@ -139,8 +139,13 @@ impl CatalogChanges {
     }
 }
 
+/// Whether the catalog has a row. 0A000 if it is of an older format.
 fn has_objects(statement: &Statement, store: &dyn Store) -> Result<bool> {
-    statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?.advance()
+    let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
+    if !cursor.advance()? {
+        return Ok(false);
+    }
+    decode_row(ObjectKey::decode(cursor.key())?, cursor.value()).map(|_| true)
 }
 
 /// Whether the first primary of a database has written the first objects: a replica cannot serve before.
