@@ -134,7 +134,7 @@ async fn ddl_and_copy_are_suspended_at_their_first_lock() {
         ("LOCK t; DELETE FROM t WHERE id > 1", "COPY t TO STDOUT", "COPY 1"),
         ("INSERT INTO t VALUES (2, 0)", "CREATE UNIQUE INDEX ON t (n)", "23505"),
         ("INSERT INTO t VALUES (3, NULL)", "ALTER TABLE t ALTER n SET NOT NULL", "23502"),
-        ("SELECT n FROM t", "TRUNCATE t", "TRUNCATE TABLE"),
+        ("SELECT id FROM t", "TRUNCATE t", "TRUNCATE TABLE"),
         ("ALTER TABLE t RENAME TO u", "TRUNCATE t", "42P01"),
         ("SELECT n FROM u", "DROP TABLE IF EXISTS t, u", "DROP TABLE"),
     ] {
