@@ -11,5 +11,6 @@ mod clients;
 mod cluster;
 mod faults;
 mod fuzz;
+mod replication;
 mod sql;
 mod workloads;

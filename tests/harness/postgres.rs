@@ -1,79 +1,105 @@
-//! A PostgreSQL 15 of the test's own, to compare with: in a temporary directory, on a loopback port.
+//! A PostgreSQL of the test's own, as an oracle or a peer: in a temporary directory, on a loopback port.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use super::tools::{POSTGRES_PROGRAMS, succeeded};
+use super::tools::{POSTGRES_PROGRAMS, psql, succeeded};
 
 /// A running PostgreSQL; ends with the value.
 pub struct Postgres {
-    server: Child,
+    server: Option<Child>,
     /// Where it listens.
     pub address: SocketAddr,
-    _directory: tempfile::TempDir,
+    programs: PathBuf,
+    settings: Vec<String>,
+    directory: tempfile::TempDir,
 }
 
 /// The role that asks for a password; all others are trusted, as in `alluvium dev`.
 pub const PASSWORD_ROLE: &str = "driver_login";
 
+fn is_root() -> bool {
+    // SAFETY: asks for the caller's user id; touches no memory.
+    unsafe { libc::geteuid() == 0 }
+}
+
+/// Gives a file to the server's user. PostgreSQL refuses to run as root.
+fn hand_over(path: &Path) {
+    if is_root() {
+        succeeded("chown", Command::new("chown").arg("postgres").arg(path).output().expect("chown"));
+    }
+}
+
 impl Postgres {
-    /// Starts one. Panics where PostgreSQL 15 is not installed.
+    /// Starts version 15. Panics where it is not installed.
     pub fn start() -> Postgres {
-        let programs = Path::new(POSTGRES_PROGRAMS);
-        assert!(programs.join("initdb").exists(), "this test needs PostgreSQL 15: run tests/setup, which installs it");
+        Self::start_with(Path::new(POSTGRES_PROGRAMS), &[])
+    }
+
+    /// Starts the version in a folder of programs, with more settings of the form `name=value`.
+    pub fn start_with(programs: &Path, settings: &[&str]) -> Postgres {
+        assert!(programs.join("initdb").exists(), "this test needs PostgreSQL in {programs:?}: run tests/setup");
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let data = directory.path().join("data");
-        // SAFETY: asks for the caller's user id; touches no memory.
-        let is_root = unsafe { libc::geteuid() } == 0;
-        if is_root {
-            // PostgreSQL refuses to run as root.
-            succeeded("chown", Command::new("chown").arg("postgres").arg(directory.path()).output().expect("chown"));
-        }
-        let command = |name: &str| {
-            if is_root {
-                let mut command = Command::new("setpriv");
-                command.args(["--reuid=postgres", "--regid=postgres", "--init-groups"]).arg(programs.join(name));
-                command
-            } else {
-                Command::new(programs.join(name))
-            }
-        };
-        let mut initdb = command("initdb");
-        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "-D"]).arg(&data);
-        succeeded("initdb", initdb.current_dir(directory.path()).output().expect("initdb starts"));
-        let access = format!("host all {PASSWORD_ROLE} 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n");
-        std::fs::write(data.join("pg_hba.conf"), access).expect("the directory can be written");
+        hand_over(directory.path());
         // Bound and let go: another process could take the port in between, and the start would then fail loudly.
-        let port = super::ports::free_port();
-        let mut server = command("postgres");
-        server.arg("-D").arg(&data).args(["-p", &port.to_string(), "-k", ""]);
-        for setting in ["fsync=off", "listen_addresses=127.0.0.1", "timezone=UTC", "log_min_messages=fatal"] {
+        let address = SocketAddr::from(([127, 0, 0, 1], super::ports::free_port()));
+        let fixed = ["fsync=off", "listen_addresses=127.0.0.1", "timezone=UTC", "log_min_messages=fatal"];
+        let settings = fixed.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
+        let mut postgres = Postgres { server: None, address, programs: programs.to_owned(), settings, directory };
+        let mut initdb = postgres.command("initdb");
+        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"]);
+        succeeded("initdb", initdb.output().expect("initdb starts"));
+        let access = format!("host all {PASSWORD_ROLE} 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n");
+        postgres.write_file("pg_hba.conf", &access);
+        postgres.restart();
+        postgres
+    }
+
+    /// Writes a file of the data directory, which only the server can read.
+    pub fn write_file(&self, name: &str, text: &str) {
+        use std::os::unix::fs::PermissionsExt;
+        let path = self.directory.path().join("data").join(name);
+        std::fs::write(&path, text).expect("the directory can be written");
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("the file is ours");
+        hand_over(&path);
+    }
+
+    /// Ends the server without a checkpoint, so that its next start is a crash recovery.
+    pub fn kill(&mut self) {
+        let Some(mut server) = self.server.take() else { return };
+        // SAFETY: sends a signal to a process that this value owns and has not waited for. SIGQUIT is an immediate
+        // shutdown: it ends the server's children too, which SIGKILL would leave behind.
+        unsafe { libc::kill(server.id() as libc::pid_t, libc::SIGQUIT) };
+        let _ = server.wait();
+    }
+
+    /// Kills the server if it runs, starts it on the same port, and waits until it answers.
+    pub fn restart(&mut self) {
+        self.kill();
+        let mut server = self.command("postgres");
+        server.args(["-p", &self.address.port().to_string(), "-k", ""]);
+        for setting in &self.settings {
             server.args(["-c", setting]);
         }
-        let server = server
-            .current_dir(directory.path())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("postgres starts");
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        let postgres = Postgres { server, address, _directory: directory };
-        let begun = Instant::now();
-        while !super::tools::psql(address, &["-c", "SELECT 1"], "").status.success() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "PostgreSQL did not start in a minute");
-            std::thread::sleep(Duration::from_millis(50));
+        self.server = Some(server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("postgres starts"));
+        super::wait_for("PostgreSQL to start", || psql(self.address, &["-c", "SELECT 1"], "").status.success());
+    }
+
+    /// A program that works on the data directory.
+    fn command(&self, name: &str) -> Command {
+        let program = self.programs.join(name);
+        let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program.as_path() });
+        if is_root() {
+            command.args(["--reuid=postgres", "--regid=postgres", "--init-groups"]).arg(&program);
         }
-        postgres
+        command.current_dir(self.directory.path()).arg("-D").arg(self.directory.path().join("data"));
+        command
     }
 }
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // SAFETY: sends a signal to a process that this value owns and has not waited for. SIGINT is a fast
-        // shutdown: it ends the server's children too, which SIGKILL would leave behind.
-        unsafe { libc::kill(self.server.id() as libc::pid_t, libc::SIGINT) };
-        let _ = self.server.wait();
+        self.kill();
     }
 }
