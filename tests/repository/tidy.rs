@@ -25,6 +25,7 @@ const CRATES: &[&str] = &[
     "sql/settings",
     "sql/ddl",
     "sql/plpgsql",
+    "sql/decoding",
     "sql/session",
     "sql",
     "compute/columnar",

@@ -1,0 +1,93 @@
+//! A cursor over the bytes of one message, which checks every length.
+
+use std::fmt::Display;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::ids::Lsn;
+
+pub(super) fn malformed(reason: impl Display) -> SqlError {
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, format!("invalid replication message: {reason}"))
+}
+
+pub(super) fn unexpected(field: &str, byte: u8) -> SqlError {
+    malformed(format_args!("unexpected {field} \"{}\"", byte.escape_ascii()))
+}
+
+/// The bytes that have not been read.
+pub(super) struct Reader<'a>(pub &'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(length).ok_or_else(|| malformed("insufficient data"))?;
+        self.0 = rest;
+        Ok(taken)
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
+    }
+
+    pub fn u8(&mut self) -> Result<u8> {
+        self.array().map(u8::from_be_bytes)
+    }
+
+    pub fn u16(&mut self) -> Result<u16> {
+        self.array().map(u16::from_be_bytes)
+    }
+
+    pub fn u32(&mut self) -> Result<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    pub fn i32(&mut self) -> Result<i32> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    pub fn i64(&mut self) -> Result<i64> {
+        self.array().map(i64::from_be_bytes)
+    }
+
+    pub fn lsn(&mut self) -> Result<Lsn> {
+        self.array().map(u64::from_be_bytes).map(Lsn)
+    }
+
+    /// A byte in which only the bits of `known` may be set.
+    pub fn flags(&mut self, known: u8) -> Result<u8> {
+        let flags = self.u8()?;
+        if flags & !known == 0 { Ok(flags) } else { Err(malformed(format_args!("unrecognized flags {flags}"))) }
+    }
+
+    pub fn bool(&mut self) -> Result<bool> {
+        Ok(self.flags(1)? == 1)
+    }
+
+    /// Bytes that follow their length.
+    pub fn counted(&mut self) -> Result<&'a [u8]> {
+        let length = self.u32()?;
+        self.take(length as usize)
+    }
+
+    /// UTF-8 that ends with a zero byte.
+    pub fn string(&mut self) -> Result<&'a str> {
+        let length = self.0.iter().position(|&byte| byte == 0).ok_or_else(|| malformed("unterminated string"))?;
+        str::from_utf8(&self.take(length + 1)?[..length]).map_err(|_| malformed("string is not valid UTF-8"))
+    }
+
+    /// `count` items, each of at least one byte.
+    pub fn list<T>(&mut self, count: usize, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        let mut items = Vec::with_capacity(count.min(self.0.len()));
+        for _ in 0..count {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    pub fn rest(&mut self) -> &'a [u8] {
+        std::mem::take(&mut self.0)
+    }
+
+    /// Returns `value` if every byte has been read.
+    pub fn finish<T>(self, value: T) -> Result<T> {
+        if self.0.is_empty() { Ok(value) } else { Err(malformed("data after the last field")) }
+    }
+}
