@@ -45,6 +45,7 @@ pub mod collation;
 pub mod functions;
 pub mod persistence;
 pub mod relations;
+mod replication;
 mod routines;
 pub mod security;
 pub mod types;
@@ -82,6 +83,8 @@ pub use relations::statistics::{ColumnStatistics, ElementStatistics, Fingerprint
 pub use relations::temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use relations::trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
 pub use relations::tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
+pub use replication::publication::{Publication, PublicationMember, Published, PublishedActions};
+pub use replication::subscription::{ConnectionString, Subscription, SubscriptionHome};
 pub use routines::function::{
     Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody,
 };
@@ -131,6 +134,14 @@ pub mod class {
     pub const STATISTICS: Oid = 3381;
     /// `pg_trigger`
     pub const TRIGGER: Oid = 2620;
+    /// `pg_publication`
+    pub const PUBLICATION: Oid = 6104;
+    /// `pg_publication_rel`
+    pub const PUBLICATION_TABLE: Oid = 6106;
+    /// `pg_publication_namespace`
+    pub const PUBLICATION_SCHEMA: Oid = 6237;
+    /// `pg_subscription`
+    pub const SUBSCRIPTION: Oid = 6100;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
     /// `pg_opclass`

@@ -236,6 +236,8 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreatePolicy(create) => security::policy::create(work, create),
         Ddl::AlterPolicy(alter) => security::policy::alter(work, alter),
         Ddl::CreateTrigger(create) => trigger::create(work, create),
+        Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => Err(SqlError::unsupported(statement.tag())),
+        Ddl::CreateSubscription(_) | Ddl::AlterSubscription(_) => Err(SqlError::unsupported(statement.tag())),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::Cluster(cluster) => tables::tuning::cluster(work, cluster),
         Ddl::CreateStatistics(create) => maintenance::statistics::create(work, create),

@@ -201,7 +201,7 @@ impl<'a> DdlTransaction<'a> {
     /// Deletes an object, and its comments.
     pub fn delete(&mut self, kind: ObjectKind, oid: Oid) -> Result<()> {
         let database = match kind {
-            ObjectKind::Database | ObjectKind::Role => 0,
+            ObjectKind::Database | ObjectKind::Role | ObjectKind::Subscription => 0,
             _ => self.context.database,
         };
         self.delete_key(ObjectKey::new(kind, database, oid))

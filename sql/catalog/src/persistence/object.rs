@@ -49,16 +49,36 @@ pub enum ObjectKind {
     Cast = 22,
     TextSearch = 40,
     Collation = 45,
+    Publication = 50,
+    PublicationMember = 51,
+    Subscription = 52,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 16] = {
+    const ALL: [ObjectKind; 19] = {
         use ObjectKind::*;
         [
-            Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type, Function,
-            Operator, Cast, TextSearch, Collation,
+            Counters,
+            Database,
+            Role,
+            Schema,
+            Statistics,
+            Table,
+            View,
+            Sequence,
+            Comment,
+            Extension,
+            Type,
+            Function,
+            Operator,
+            Cast,
+            TextSearch,
+            Collation,
+            Publication,
+            PublicationMember,
+            Subscription,
         ]
     };
 }
@@ -134,6 +154,9 @@ pub enum Object {
     Function(crate::Function),
     Operator(crate::Operator),
     Cast(crate::Cast),
+    Publication(crate::Publication),
+    PublicationMember(crate::PublicationMember),
+    Subscription(crate::Subscription),
 }
 
 impl Object {
@@ -155,6 +178,9 @@ impl Object {
             Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
             Object::Function(object) => ObjectKey::new(ObjectKind::Function, database, object.oid),
             Object::Operator(object) => ObjectKey::new(ObjectKind::Operator, database, object.oid),
+            Object::Publication(object) => ObjectKey::new(ObjectKind::Publication, database, object.oid),
+            Object::PublicationMember(object) => ObjectKey::new(ObjectKind::PublicationMember, database, object.oid),
+            Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
@@ -177,6 +203,9 @@ impl Object {
             Object::Type(object) => serde_json::to_vec(object),
             Object::Function(object) => serde_json::to_vec(object),
             Object::Operator(object) => serde_json::to_vec(object),
+            Object::Publication(object) => serde_json::to_vec(object),
+            Object::PublicationMember(object) => serde_json::to_vec(object),
+            Object::Subscription(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
         };
         let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
@@ -232,6 +261,9 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Type => Object::Type(parse(key, body)?),
         ObjectKind::Function => Object::Function(parse(key, body)?),
         ObjectKind::Operator => Object::Operator(parse(key, body)?),
+        ObjectKind::Publication => Object::Publication(parse(key, body)?),
+        ObjectKind::PublicationMember => Object::PublicationMember(parse(key, body)?),
+        ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }

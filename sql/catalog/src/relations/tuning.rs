@@ -1,4 +1,4 @@
-//! Properties of tables, columns and databases that the catalogs show and dumps carry. Only `n_distinct` has an effect.
+//! Properties of tables, columns and databases that the catalogs show and dumps carry. Only `n_distinct` and REPLICA IDENTITY have an effect.
 
 use serde::{Deserialize, Serialize};
 

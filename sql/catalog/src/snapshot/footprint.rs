@@ -119,6 +119,9 @@ impl Catalog {
             Object::Type(custom) => custom.owner,
             Object::Function(function) => function.owner,
             Object::Operator(operator) => operator.owner,
+            Object::Publication(object) => object.owner,
+            Object::Subscription(object) => object.owner,
+            Object::PublicationMember(member) => self.publication(member.publication).map_or(NO_OWNER, |of| of.owner),
             Object::Comment { object, .. } => self.owner_of_commented(*object).unwrap_or(NO_OWNER),
             Object::Counters(_) | Object::Extension(_) | Object::Cast(_) => NO_OWNER,
         }
@@ -130,6 +133,7 @@ impl Catalog {
             .or_else(|| Some(self.function(oid)?.owner))
             .or_else(|| Some(self.custom_type(oid)?.owner))
             .or_else(|| Some(self.schema(oid)?.owner))
+            .or_else(|| Some(self.publication(oid)?.owner))
     }
 
     /// [`Catalog::insert`] for an object that is stored as `row`, which counts against the limit.

@@ -28,8 +28,9 @@ use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
-    CustomType, Database, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Relation, Role, Schema,
-    Sequence, TEMPORARY_SCHEMA_PREFIX, Table, TableIndex, TableStatistics, View, system,
+    CustomType, Database, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Publication,
+    PublicationMember, Relation, Role, Schema, Sequence, Subscription, TEMPORARY_SCHEMA_PREFIX, Table, TableIndex,
+    TableStatistics, View, system,
 };
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
@@ -50,6 +51,9 @@ pub struct Catalog {
     collated: SharedMap<Oid, ()>,
     extensions: SharedMap<Oid, Arc<Extension>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
+    publications: SharedMap<Oid, Arc<Publication>>,
+    publication_members: SharedMap<Oid, Arc<PublicationMember>>,
+    subscriptions: SharedMap<Oid, Arc<Subscription>>,
     pub(crate) routines: super::routines::routine::Routines,
     /// By object, catalog and sub-object.
     comments: SharedMap<(Oid, Oid, i32), Arc<str>>,
@@ -74,6 +78,8 @@ pub struct Catalog {
     schema_names: SharedMap<Arc<str>, Oid>,
     /// Versions of what plans are made from.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
+    /// The XOR of the versions of all publications and their members.
+    publications_version: u64,
     /// The memory of each row.
     pub(super) charges: SharedMap<ObjectKey, Arc<super::snapshot::footprint::Charge>>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
@@ -154,6 +160,7 @@ impl Catalog {
         if key.database != 0 && key.database != self.database {
             return Ok(());
         }
+        self.toggle_publications_version(key);
         match value {
             Some(value) => {
                 self.insert_row(decode_row(key, value)?, value);
@@ -166,6 +173,7 @@ impl Catalog {
                 self.versions.remove(&(key.kind, key.oid));
             }
         }
+        self.toggle_publications_version(key);
         Ok(())
     }
 
@@ -230,6 +238,12 @@ impl Catalog {
                 self.type_names.insert((custom.schema, Arc::from(&*custom.name)), custom.oid);
                 self.dependents.add(custom.oid, referenced(custom.edges()));
                 self.custom_types.insert(custom.oid, Arc::new(custom));
+            }
+            Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
+            Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
+            Object::PublicationMember(member) => {
+                self.dependents.add(member.oid, [member.publication, member.object]);
+                self.publication_members.insert(member.oid, Arc::new(member));
             }
             Object::Function(function) => self.insert_function(function),
             Object::Operator(operator) => self.insert_operator(operator),
@@ -301,6 +315,13 @@ impl Catalog {
                 }
             }
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
+            ObjectKind::Publication => _ = self.publications.remove(&oid),
+            ObjectKind::Subscription => _ = self.subscriptions.remove(&oid),
+            ObjectKind::PublicationMember => {
+                if let Some(member) = self.publication_members.remove(&oid) {
+                    self.dependents.remove(oid, [member.publication, member.object]);
+                }
+            }
             ObjectKind::TextSearch => _ = self.text_search_objects.remove(&oid),
             ObjectKind::Extension => _ = self.extensions.remove(&oid),
             ObjectKind::Type => {
@@ -399,6 +420,12 @@ collections! {
     extension, extensions: Extension;
     /// The type of this OID, if users have made it.
     custom_type, custom_types: CustomType;
+    /// The publication of this OID.
+    publication, publications: Publication;
+    /// The member of a publication that has this OID.
+    publication_member, publication_members: PublicationMember;
+    /// The subscription of this OID, in any database.
+    subscription, subscriptions: Subscription;
 }
 
 /// Foreign keys.

@@ -33,6 +33,7 @@ mod data_type;
 mod database;
 mod maintenance;
 mod object;
+mod replication;
 mod role;
 mod statistics;
 mod table;
@@ -44,6 +45,7 @@ pub use data_type::*;
 pub use database::*;
 pub use maintenance::*;
 pub use object::*;
+pub use replication::*;
 pub use role::*;
 pub use statistics::*;
 pub use table::*;
@@ -105,6 +107,10 @@ pub enum Ddl {
     CreateTrigger(super::CreateTrigger),
     CreatePolicy(super::CreatePolicy),
     AlterPolicy(super::AlterPolicy),
+    CreatePublication(CreatePublication),
+    AlterPublication(AlterPublication),
+    CreateSubscription(CreateSubscription),
+    AlterSubscription(AlterSubscription),
     Cluster(Cluster),
 }
 
@@ -162,6 +168,10 @@ impl Ddl {
             Self::CreateTrigger(_) => "CREATE TRIGGER",
             Self::CreatePolicy(_) => "CREATE POLICY",
             Self::AlterPolicy(_) => "ALTER POLICY",
+            Self::CreatePublication(_) => "CREATE PUBLICATION",
+            Self::AlterPublication(_) => "ALTER PUBLICATION",
+            Self::CreateSubscription(_) => "CREATE SUBSCRIPTION",
+            Self::AlterSubscription(_) => "ALTER SUBSCRIPTION",
             Self::Cluster(_) => "CLUSTER",
         };
         fixed.to_owned()

@@ -10,6 +10,7 @@ mod object;
 mod operator;
 pub(crate) mod policy;
 mod relation;
+mod replication;
 mod role;
 pub(crate) mod routine;
 mod statistics;
@@ -64,6 +65,8 @@ impl Parser<'_> {
             Some(Kw::Cast) => Self::create_cast,
             Some(Kw::Collation) => Self::create_collation,
             Some(Kw::Statistics) => Self::create_statistics,
+            Some(Kw::Publication) => Self::create_publication,
+            Some(Kw::Subscription) => Self::create_subscription,
             Some(Kw::Text) if self.at_text_search() => Self::create_text_search,
             _ if self.at_create_relation() => Self::create_relation,
             _ => return Ok(None),
@@ -115,6 +118,8 @@ impl Parser<'_> {
             ObjectKind::Extension => Self::alter_extension,
             ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => Self::alter_text_search,
             ObjectKind::Statistics => Self::alter_statistics,
+            ObjectKind::Publication => Self::alter_publication,
+            ObjectKind::Subscription => Self::alter_subscription,
             ObjectKind::Schema | ObjectKind::Collation => Self::alter_object,
             _ if self.ends_in_object_action(kind) => Self::alter_object,
             ObjectKind::Operator => Self::alter_operator,

@@ -215,7 +215,7 @@ impl Parser<'_> {
 
     fn object_action(&mut self, kind: ObjectKind) -> Result<Option<ObjectAction>> {
         use ObjectKind::*;
-        let has_schema = !matches!(kind, Database | Schema);
+        let has_schema = !matches!(kind, Database | EventTrigger | Publication | Schema | Subscription);
         Ok(Some(if kind != Extension && self.eat([Kw::Rename, Kw::To]) {
             ObjectAction::Rename(self.ident()?)
         } else if kind != Extension && self.eat([Kw::Owner, Kw::To]) {

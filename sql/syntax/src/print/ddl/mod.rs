@@ -6,6 +6,7 @@ mod data_type;
 mod database;
 mod maintenance;
 mod object;
+mod replication;
 mod role;
 mod statistics;
 mod table;
@@ -62,6 +63,10 @@ impl Print for Ddl {
             Self::CreateTrigger(statement) => statement.print(out),
             Self::CreatePolicy(statement) => statement.print(out),
             Self::AlterPolicy(statement) => statement.print(out),
+            Self::CreatePublication(statement) => statement.print(out),
+            Self::AlterPublication(statement) => statement.print(out),
+            Self::CreateSubscription(statement) => statement.print(out),
+            Self::AlterSubscription(statement) => statement.print(out),
             Self::Cluster(statement) => statement.print(out),
         }
     }

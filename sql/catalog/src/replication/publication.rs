@@ -1,0 +1,149 @@
+//! Publications, and the rules by which they cover tables.
+//!
+//! Each table or schema that a publication lists is a *member*, with a catalog row of its own. Such a row never changes, so DROP TABLE
+//! needs no lock on the publication. The version of every relation covers all publications and members, which keeps cached plans valid.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::stored::Definition;
+use crate::temporary::is_temporary_oid;
+use crate::{Catalog, Derived, Oid, ReplicaIdentity, Table};
+
+/// A row of `pg_publication`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publication {
+    pub oid: Oid,
+    pub name: String,
+    pub owner: Oid,
+    /// FOR ALL TABLES. It then has no members.
+    pub all_tables: bool,
+    pub actions: PublishedActions,
+    /// `publish_via_partition_root`
+    pub via_root: bool,
+    /// Whether DDL statements are published too. Only with `all_tables`.
+    pub ddl: bool,
+}
+
+/// The option `publish`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PublishedActions {
+    pub insert: bool,
+    pub update: bool,
+    pub delete: bool,
+    pub truncate: bool,
+}
+
+impl PublishedActions {
+    /// The actions of a publication without the option.
+    pub const ALL: Self = Self { insert: true, update: true, delete: true, truncate: true };
+}
+
+/// A row of `pg_publication_rel` or `pg_publication_namespace`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PublicationMember {
+    pub oid: Oid,
+    pub publication: Oid,
+    /// The table or schema.
+    pub object: Oid,
+    pub is_schema: bool,
+    /// The column list: positions in [`Table::columns`], ascending.
+    pub columns: Option<Vec<usize>>,
+    /// The row filter, in the form of a CHECK constraint. It uses only immutable built-in functions.
+    pub filter: Option<Definition>,
+    /// The filter, bound when it is first needed.
+    #[serde(skip)]
+    pub program: Derived,
+}
+
+/// The way in which one publication publishes the changes of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct Published<'a> {
+    pub publication: &'a Arc<Publication>,
+    /// The table in whose name and form they are sent: the table itself, or one that it is a partition of.
+    pub root: &'a Table,
+    /// The number of levels between the table and `root`. Of several publications, the highest decides.
+    pub level: usize,
+    /// The member for `root`, unless the publication covers it as a part of something else.
+    pub member: Option<&'a PublicationMember>,
+}
+
+impl<'a> Published<'a> {
+    /// The row filter, over the columns of `root`.
+    pub fn filter(&self) -> Option<&'a Definition> {
+        self.member?.filter.as_ref()
+    }
+
+    /// The column list, as positions in `root`. Without one, all columns that are not generated are published.
+    pub fn columns(&self) -> Option<&'a [usize]> {
+        self.member?.columns.as_deref()
+    }
+}
+
+impl Table {
+    /// Whether a publication can cover it.
+    pub fn is_publishable(&self) -> bool {
+        self.materialized.is_none() && !is_temporary_oid(self.oid)
+    }
+
+    /// The OID and the columns of the index that is its replica identity. `None` under FULL and NOTHING, and if the index is missing.
+    pub fn replica_identity_index(&self) -> Option<(Oid, Vec<usize>)> {
+        let is_chosen = |oid: Oid, is_primary: bool| match self.marks.replica_identity {
+            ReplicaIdentity::Default => is_primary,
+            ReplicaIdentity::Index(chosen) => oid == chosen,
+            ReplicaIdentity::Full | ReplicaIdentity::Nothing => false,
+        };
+        if let Some(key) = self.primary_key.as_ref().filter(|key| is_chosen(key.oid, true)) {
+            return Some((key.oid, key.columns.clone()));
+        }
+        let index = self.indexes.iter().find(|index| index.unique && is_chosen(index.oid, index.primary))?;
+        Some((index.oid, index.columns.iter().map(|key| key.column).collect()))
+    }
+}
+
+impl Catalog {
+    /// Whether the database has a publication.
+    #[inline]
+    pub fn has_publications(&self) -> bool {
+        self.publications().next().is_some()
+    }
+
+    /// A publication by name.
+    pub fn publication_by_name(&self, name: &str) -> Option<&Arc<Publication>> {
+        self.publications().find(|found| found.name == name)
+    }
+
+    /// The members of a publication, or those that stand for a table or schema.
+    pub fn publication_members_of(&self, oid: Oid) -> impl Iterator<Item = &Arc<PublicationMember>> {
+        self.dependents.of(oid).filter_map(|member| self.publication_member(member))
+    }
+
+    /// The member by which a publication lists a table or schema.
+    pub fn publication_member_for(&self, publication: Oid, object: Oid) -> Option<&Arc<PublicationMember>> {
+        self.publication_members_of(object).find(|member| member.publication == publication)
+    }
+
+    /// The publications that cover a table, by OID. A partitioned table is published only with `via_root`, and only its TRUNCATE.
+    pub fn publications_of<'a>(&'a self, table: &'a Table) -> Vec<Published<'a>> {
+        self.publications().filter_map(|publication| self.published_by(publication, table)).collect()
+    }
+
+    /// The way in which a publication covers a table, if it does.
+    pub fn published_by<'a>(&'a self, publication: &'a Arc<Publication>, table: &'a Table) -> Option<Published<'a>> {
+        if !table.is_publishable() || (table.is_partitioned() && !publication.via_root) {
+            return None;
+        }
+        let member = |object: Oid| self.publication_member_for(publication.oid, object).map(|found| &**found);
+        let is_whole = |own: &Table| publication.all_tables || member(own.schema).is_some();
+        let path = std::iter::successors(Some(table), |own| self.table(own.partition_of()?).map(|parent| &**parent));
+        let highest = path.enumerate().filter(|(_, own)| is_whole(own) || member(own.oid).is_some()).last()?;
+        let (level, root) = if publication.via_root { highest } else { (0, table) };
+        Some(Published { publication, root, level, member: member(root.oid).filter(|_| !is_whole(root)) })
+    }
+
+    /// The tables in whose names a publication sends changes: the rows of `pg_publication_tables`.
+    pub fn published_tables<'a>(&'a self, publication: &'a Arc<Publication>) -> impl Iterator<Item = Published<'a>> {
+        self.tables().filter_map(move |table| self.published_by(publication, table)).filter(|found| found.level == 0)
+    }
+}

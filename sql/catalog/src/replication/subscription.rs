@@ -1,0 +1,70 @@
+//! Subscriptions. Like roles, they are in the catalog of every database, so one catalog tells which workers must run.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Catalog, Oid};
+
+/// A row of `pg_subscription`. The progress of its worker is not a part of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    pub oid: Oid,
+    /// The database that it writes to.
+    pub database: Oid,
+    /// Unique in its database.
+    pub name: String,
+    pub owner: Oid,
+    pub connection: ConnectionString,
+    /// Names at the source.
+    pub publications: Vec<String>,
+    /// The slot at the source. An enabled subscription has one.
+    pub slot_name: Option<String>,
+    /// See [`Subscription::runs_at`].
+    pub enabled: bool,
+    /// A hint, kept for dumps.
+    pub binary: bool,
+    /// A hint, kept for dumps.
+    pub streaming: bool,
+    /// `origin = none`: changes that the source has itself received by replication are left out.
+    pub local_origin_only: bool,
+    pub disable_on_error: bool,
+    /// A hint, kept for dumps.
+    pub synchronous_commit: String,
+    /// The commit LSN of the source transaction that is to be skipped.
+    pub skip_lsn: Option<u64>,
+    /// Set by the session in the transaction that creates the subscription.
+    pub home: Option<SubscriptionHome>,
+}
+
+/// The branch that a subscription belongs to. Its copies in other branches and stores must not use its slot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubscriptionHome {
+    /// The identity of the object store.
+    pub store: String,
+    pub branch: u64,
+}
+
+/// A connection string of libpq. It may hold a password, so `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectionString(pub String);
+
+impl std::fmt::Debug for ConnectionString {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ConnectionString(..)")
+    }
+}
+
+impl Subscription {
+    /// Whether the primary of a branch must run it.
+    pub fn runs_at(&self, here: &SubscriptionHome) -> bool {
+        self.enabled && self.home.as_ref() == Some(here)
+    }
+}
+
+impl Catalog {
+    /// A subscription of this database by name.
+    pub fn subscription_by_name(&self, name: &str) -> Option<&Arc<Subscription>> {
+        self.subscriptions().find(|found| found.database == self.database_oid() && found.name == name)
+    }
+}
