@@ -41,6 +41,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod access_method;
+pub mod changes;
 pub mod collation;
 pub mod functions;
 pub mod persistence;

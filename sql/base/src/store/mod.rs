@@ -9,6 +9,7 @@
 //! A transaction's writes are private until it commits. Rows are read and written through its statements ([`Statement`]), each of
 //! which has a snapshot of its own.
 
+mod change_feed;
 mod differences;
 mod key_batch;
 mod reservation;
@@ -22,6 +23,9 @@ use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
+pub use self::change_feed::{
+    ChangeFeed, DescriptionId, FeedChange, FeedCommit, FeedCursor, FeedDescription, MAX_ORIGIN_BYTES, NewChange, Origin,
+};
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
 pub use self::reservation::Reservation;
@@ -419,6 +423,14 @@ pub trait Transaction: Statements + Send + Sync {
     /// Loads into a tree created by this transaction and still empty. No other statement may write to it before the load is finished.
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>>;
 
+    /// Adds a change to those that the commit appends to the [`ChangeFeed`]. It is undone like a write. A store without a feed has
+    /// nothing to do.
+    fn capture(&self, _change: NewChange<'_>) -> Result<()> {
+        Ok(())
+    }
+    /// Sets the origin that the commit has in the feed, at any time before it. Its name is cut to [`MAX_ORIGIN_BYTES`].
+    fn set_origin(&self, _origin: Origin) {}
+
     /// Lets the commit become visible before it is durable. If [`Store::visible_lsn`] then holds it, it may be acknowledged at once.
     /// A store whose commits are durable at once has nothing to do.
     fn allow_asynchronous_commit(&self) {}
@@ -611,6 +623,10 @@ pub trait Store: Send + Sync {
     /// The keys that commits write; `None` if they are not tracked.
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         None
+    }
+    /// The changes that transactions have captured.
+    fn change_feed(&self) -> Result<Arc<dyn ChangeFeed>> {
+        Err(SqlError::unsupported("logical decoding in a store without a log"))
     }
     /// The LSNs at which open transactions read, ascending, as far as the store tracks them.
     fn snapshots_in_use(&self) -> Vec<Lsn> {

@@ -722,6 +722,9 @@ pub struct Database {
     /// Whether it was copied from a template, whose objects have the same OIDs as its own.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shares_oids: bool,
+    /// Whether the changes of all its tables are captured, and not only those of published ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub captures_all: bool,
     /// ALTER DATABASE … SET.
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -739,6 +742,7 @@ impl Database {
             template: false,
             locale: Locale::default(),
             shares_oids: false,
+            captures_all: false,
             connection_limit: -1,
             settings: Vec::new(),
             privileges: Vec::new(),

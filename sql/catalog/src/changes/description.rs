@@ -1,0 +1,167 @@
+//! [`Description`]: the definition of a table at the time of a change. It is stored as JSON.
+
+use std::sync::{Arc, OnceLock};
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::FeedDescription;
+use alluvium_types::codec::Shape;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, EnumLabel, TypeLookup};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::codec::damaged;
+use crate::persistence::object::Object;
+use crate::{Catalog, CustomType, CustomTypeKind, Oid, PublishedActions, ReplicaIdentity};
+
+/// See the module. Two descriptions of a table are equal unless DDL has changed something that they hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    pub table: TableDescription,
+    /// The tables that it is a partition of, the nearest first, as far as a publication uses their names.
+    pub ancestors: Vec<AncestorDescription>,
+    pub publications: Vec<Publishing>,
+}
+
+/// The names and columns of a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableDescription {
+    pub oid: Oid,
+    pub schema: String,
+    pub name: String,
+    pub identity: ReplicaIdentity,
+    /// Without dropped ones.
+    pub columns: Vec<ColumnDescription>,
+}
+
+/// A partitioned table above the changed one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AncestorDescription {
+    pub table: TableDescription,
+    /// For each of its columns, the position in the partition's description.
+    pub positions: Vec<usize>,
+}
+
+/// The way in which one publication covers the table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publishing {
+    pub name: String,
+    pub actions: PublishedActions,
+    /// The table whose name it uses: see [`Description::at_level`].
+    pub level: usize,
+    /// The column list, as [`ColumnDescription::number`]s in that table.
+    pub columns: Option<Vec<u16>>,
+    pub has_filter: bool,
+}
+
+/// A column with its type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColumnDescription {
+    pub name: String,
+    /// `attnum`
+    pub number: u16,
+    pub data_type: DataType,
+    /// `format_type(atttypid, NULL)` under the search path `public`.
+    pub type_name: String,
+    /// The schema and `typname` of the type beneath its domains, unless the type is in `pg_catalog`: the Type message of pgoutput.
+    pub base_type: Option<(String, String)>,
+    /// Whether it belongs to the replica identity. Under FULL, all columns do.
+    pub is_identity: bool,
+    pub is_primary_key: bool,
+    pub is_generated: bool,
+    pub not_null: bool,
+    /// The text of its default.
+    pub default: Option<String>,
+    pub(super) shape: Option<Shape>,
+    pub(super) enums: Enums,
+}
+
+/// The enum types that occur in the values of a column.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Enums {
+    pub(super) labels: Vec<(Oid, Vec<EnumLabel>)>,
+    /// A catalog of these types alone.
+    #[serde(skip)]
+    pub(super) catalog: OnceLock<Arc<Catalog>>,
+}
+
+impl PartialEq for Enums {
+    fn eq(&self, other: &Self) -> bool {
+        self.labels == other.labels
+    }
+}
+
+impl Eq for Enums {}
+
+impl Enums {
+    /// Calls `work` with a context that finds these labels.
+    fn in_context<T>(&self, eval: &EvalContext, work: impl FnOnce(&EvalContext) -> T) -> T {
+        if self.labels.is_empty() {
+            return work(eval);
+        }
+        let catalog = self.catalog.get_or_init(|| {
+            let mut catalog = Catalog::default();
+            for (oid, labels) in &self.labels {
+                let (name, kind, privileges) = (oid.to_string(), CustomTypeKind::Enum(labels.clone()), Vec::new());
+                catalog.insert(Object::Type(CustomType { oid: *oid, schema: 0, name, owner: 0, kind, privileges }));
+            }
+            Arc::new(catalog)
+        });
+        let types: Arc<dyn TypeLookup> = catalog.clone();
+        work(&EvalContext { known_catalog: OnceLock::from(Some(types)), ..eval.clone() })
+    }
+}
+
+impl ColumnDescription {
+    /// `atttypid`
+    pub fn type_oid(&self) -> Oid {
+        self.data_type.declared_oid()
+    }
+
+    /// `atttypmod`
+    pub fn type_modifier(&self) -> i32 {
+        if self.data_type.has_domain() { -1 } else { self.data_type.modifier }
+    }
+
+    /// `format_type(atttypid, atttypmod)`
+    pub fn full_type_name(&self) -> String {
+        if self.base_type.is_some() { self.type_name.clone() } else { self.data_type.builtin_full_name() }
+    }
+
+    /// Appends the text of a value. `eval` gives the settings, and the present names for `regclass` and similar types.
+    pub fn text(&self, value: &Datum, eval: &EvalContext, out: &mut String) -> Result<()> {
+        self.enums.in_context(eval, |eval| alluvium_types::text::format(value, self.data_type, eval, out))
+    }
+
+    /// Appends the binary form of a value.
+    pub fn binary(&self, value: &Datum, eval: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+        self.enums.in_context(eval, |eval| alluvium_types::binary::encode(value, self.data_type, eval, out))
+    }
+}
+
+impl Description {
+    /// The table itself at level 0, its parent at level 1, and so on up to the highest [`Publishing::level`].
+    pub fn at_level(&self, level: usize) -> &TableDescription {
+        level.checked_sub(1).map_or(&self.table, |above| &self.ancestors[above].table)
+    }
+
+    /// The stored form.
+    pub fn encode(&self) -> Result<FeedDescription> {
+        let bytes = serde_json::to_vec(self).map_err(|error| SqlError::internal(error.to_string()))?;
+        let hash = Sha256::digest(&bytes).iter().take(16).fold(0u128, |hash, byte| (hash << 8) | u128::from(*byte));
+        Ok(FeedDescription { hash, bytes: bytes.into() })
+    }
+
+    /// Inverse of [`Description::encode`]. XX001 for other bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        let read: Self = serde_json::from_slice(bytes).map_err(damaged)?;
+        let fits = |above: &AncestorDescription| {
+            above.positions.len() == above.table.columns.len()
+                && above.positions.iter().all(|position| *position < read.table.columns.len())
+        };
+        let is_sound =
+            read.ancestors.iter().all(fits) && read.publications.iter().all(|by| by.level <= read.ancestors.len());
+        if is_sound { Ok(read) } else { Err(damaged("a partition does not match its ancestors")) }
+    }
+}

@@ -1,0 +1,59 @@
+//! [`ChangeReader`]: a cursor of the change feed that decodes the changes.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{DescriptionId, FeedCommit, FeedCursor};
+use alluvium_storage::Lsn;
+use hashbrown::HashMap;
+
+use super::{Change, Description};
+
+/// The stored size of the descriptions that one reader keeps. Beyond it, all are read again.
+pub(super) const CACHE_BYTES: usize = 8 << 20;
+
+/// See the module. Waits and errors are those of [`FeedCursor`].
+pub struct ChangeReader {
+    cursor: Box<dyn FeedCursor>,
+    descriptions: HashMap<DescriptionId, Arc<Description>>,
+    cached_bytes: usize,
+}
+
+impl ChangeReader {
+    /// A reader of the commits that a cursor has yet to return.
+    pub fn new(cursor: Box<dyn FeedCursor>) -> Self {
+        Self { cursor, descriptions: HashMap::new(), cached_bytes: 0 }
+    }
+
+    /// See [`FeedCursor::next_commit`].
+    pub fn next_commit(&mut self) -> Result<Option<FeedCommit>> {
+        self.cursor.next_commit()
+    }
+
+    /// See [`FeedCursor::position`].
+    pub fn position(&self) -> Lsn {
+        self.cursor.position()
+    }
+
+    /// The next change of the last commit, with its position. Equal descriptions are usually the same `Arc`, but not always.
+    pub fn next_change(&mut self) -> Result<Option<(Lsn, Change)>> {
+        let Some(change) = self.cursor.next_change()? else { return Ok(None) };
+        let descriptions = change.descriptions.iter().map(|id| self.description(*id)).collect::<Result<_>>()?;
+        Ok(Some((change.lsn, Change::decode(&change.bytes, descriptions)?)))
+    }
+
+    fn description(&mut self, id: DescriptionId) -> Result<Arc<Description>> {
+        if let Some(known) = self.descriptions.get(&id) {
+            return Ok(Arc::clone(known));
+        }
+        let bytes = self.cursor.description(id)?;
+        let description = Arc::new(Description::decode(&bytes)?);
+        self.cached_bytes += bytes.len();
+        if self.cached_bytes > CACHE_BYTES {
+            self.descriptions.clear();
+            self.cached_bytes = bytes.len();
+        }
+        self.descriptions.insert(id, Arc::clone(&description));
+        Ok(description)
+    }
+}
