@@ -32,6 +32,7 @@ const CRATES: &[&str] = &[
     "compute/engine",
     "compute/failover",
     "compute/wire",
+    "compute/replication",
     "control/api",
     "benches/workload",
     "alluvium",

@@ -8,7 +8,6 @@ use std::task::{Context, Poll};
 use rustls::ProtocolVersion;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use sha2::{Digest, Sha256, Sha384, Sha512};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -28,7 +27,7 @@ impl Tls {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
         let chain = chain.map_err(|_| "the certificate is damaged or not in PEM format")?;
         let first = chain.first().ok_or("there is no certificate in the TLS certificate file")?;
-        let binding = end_point(first);
+        let binding = alluvium_base::scram::end_point(first);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
             format!("the private key cannot be read (keys with a passphrase are not supported): {error}")
         })?;
@@ -44,38 +43,6 @@ impl Tls {
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<TlsStream<S>> {
         self.acceptor.accept(stream).await
     }
-}
-
-/// The hash that names a certificate: by the algorithm that it was signed with, SHA-256 for older ones. `None` for those that have no
-/// such algorithm.
-fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
-    const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1];
-    const ECDSA: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3];
-    // Certificate: the signed part, the algorithm, the signature.
-    let (whole, _) = element(certificate)?;
-    let (_, rest) = element(whole)?;
-    let (algorithm, _) = element(rest)?;
-    let (name, _) = element(algorithm)?;
-    let (last, family) = name.split_last()?;
-    match (family, last) {
-        (RSA, 4 | 5 | 11) | (ECDSA, 2) => Some(Sha256::digest(certificate).to_vec()),
-        (RSA, 12) | (ECDSA, 3) => Some(Sha384::digest(certificate).to_vec()),
-        (RSA, 13) | (ECDSA, 4) => Some(Sha512::digest(certificate).to_vec()),
-        _ => None,
-    }
-}
-
-/// Contents of the first DER element, and what comes after it.
-fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (first, rest) = (*der.get(1)?, der.get(2..)?);
-    let (length, rest) = match first {
-        0..0x80 => (usize::from(first), rest),
-        _ => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7F))?;
-            (digits.iter().try_fold(0usize, |sum, digit| sum.checked_mul(256)?.checked_add(usize::from(*digit)))?, rest)
-        }
-    };
-    rest.split_at_checked(length)
 }
 
 /// A client's connection, encrypted or not.

@@ -1,9 +1,9 @@
-//! SCRAM-SHA-256 verifiers (RFC 5803), as `pg_authid.rolpassword` holds them.
+//! SCRAM-SHA-256 verifiers (RFC 5803), as `pg_authid.rolpassword` holds them, and channel binding data (RFC 5929).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
-use sha2::{Digest, Sha256};
+use sha2::{Digest, Sha256, Sha384, Sha512};
 
 /// Rounds of hashing, Postgres' default.
 pub const ITERATIONS: u32 = 4096;
@@ -13,6 +13,38 @@ pub const SALT_BYTES: usize = 16;
 pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     let keyed = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     parts.iter().fold(keyed, Mac::chain_update).finalize().into_bytes().into()
+}
+
+/// The hash that names a certificate: by the algorithm that it was signed with, SHA-256 for older ones. `None` for those that have no
+/// such algorithm.
+pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
+    const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1];
+    const ECDSA: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3];
+    // Certificate: the signed part, the algorithm, the signature.
+    let (whole, _) = element(certificate)?;
+    let (_, rest) = element(whole)?;
+    let (algorithm, _) = element(rest)?;
+    let (name, _) = element(algorithm)?;
+    let (last, family) = name.split_last()?;
+    match (family, last) {
+        (RSA, 4 | 5 | 11) | (ECDSA, 2) => Some(Sha256::digest(certificate).to_vec()),
+        (RSA, 12) | (ECDSA, 3) => Some(Sha384::digest(certificate).to_vec()),
+        (RSA, 13) | (ECDSA, 4) => Some(Sha512::digest(certificate).to_vec()),
+        _ => None,
+    }
+}
+
+/// Contents of the first DER element, and what comes after it.
+fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (first, rest) = (*der.get(1)?, der.get(2..)?);
+    let (length, rest) = match first {
+        0..0x80 => (usize::from(first), rest),
+        _ => {
+            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7F))?;
+            (digits.iter().try_fold(0usize, |sum, digit| sum.checked_mul(256)?.checked_add(usize::from(*digit)))?, rest)
+        }
+    };
+    rest.split_at_checked(length)
 }
 
 /// SASLprep as libpq has it: the prohibited characters and the rules for right-to-left text apply before normalization, not after
