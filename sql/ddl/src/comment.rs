@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, comment_key};
-use alluvium_catalog::{Column, Domain, Oid, Relation, class};
+use alluvium_catalog::{Column, Domain, Oid, Publication, Relation, Subscription, class};
 use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
 use super::constraints::constraint::{FoundConstraint, find_constraint};
@@ -75,6 +75,12 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         ObjectKind::Statistics => {
             let found = work.lock_statistics_object(&qualified(name_of(object)?, work)?, false, false)?;
             (class::STATISTICS, found.map_or(0, |(_, own)| own.oid), 0)
+        }
+        ObjectKind::Publication => {
+            (class::PUBLICATION, work.lock_standalone::<Publication>(&name_of(object)?.name)?.oid, 0)
+        }
+        ObjectKind::Subscription => {
+            (class::SUBSCRIPTION, work.lock_standalone::<Subscription>(&name_of(object)?.name)?.oid, 0)
         }
         ObjectKind::Cast => (class::CAST, super::routines::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {

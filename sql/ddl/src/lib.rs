@@ -28,6 +28,7 @@ mod constraints;
 mod databases;
 mod drop;
 mod indexes;
+mod replication;
 mod routines;
 mod security;
 mod tables;
@@ -37,6 +38,7 @@ mod views;
 mod expression;
 mod maintenance;
 mod sequence;
+mod standalone;
 #[cfg(test)]
 mod tests;
 mod text_search;
@@ -48,7 +50,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
-use alluvium_catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
+use alluvium_catalog::{CatalogChanges, CatalogManager, Oid, Publication, Subscription, TemporaryObjects};
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{OperatorMemory, StatementRunner};
 use alluvium_storage::spill::SpillSpace;
@@ -62,6 +64,7 @@ pub use self::indexes::purge::{Purged, purge_index};
 pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
+pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::tables::truncate::refill;
 use self::transaction::DdlTransaction;
@@ -236,8 +239,10 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreatePolicy(create) => security::policy::create(work, create),
         Ddl::AlterPolicy(alter) => security::policy::alter(work, alter),
         Ddl::CreateTrigger(create) => trigger::create(work, create),
-        Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => Err(SqlError::unsupported(statement.tag())),
-        Ddl::CreateSubscription(_) | Ddl::AlterSubscription(_) => Err(SqlError::unsupported(statement.tag())),
+        Ddl::CreatePublication(create) => replication::publication::create(work, create),
+        Ddl::AlterPublication(alter) => replication::publication::alter(work, alter),
+        Ddl::CreateSubscription(create) => replication::subscription::create(work, create),
+        Ddl::AlterSubscription(alter) => replication::subscription::alter(work, alter),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
         Ddl::Cluster(cluster) => tables::tuning::cluster(work, cluster),
         Ddl::CreateStatistics(create) => maintenance::statistics::create(work, create),
@@ -262,6 +267,8 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
             routines::routine::alter(work, *kind, object, action)
         }
         (ObjectKind::Collation, _) => types::collation::alter(work, name_of(object)?, action),
+        (ObjectKind::Publication, _) => work.alter_standalone::<Publication>(&name_of(object)?.name, action),
+        (ObjectKind::Subscription, _) => work.alter_standalone::<Subscription>(&name_of(object)?.name, action),
         (ObjectKind::Operator, _) => routines::operator::alter(work, object, action),
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => {
             security::role::rename(work, &name_of(object)?.name, &to.name)

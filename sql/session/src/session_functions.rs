@@ -431,6 +431,12 @@ impl SystemInformation for SessionContext {
         self.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
     }
 
+    fn publication_tables(&self, name: &str, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        let (catalog, search_path) = (self.catalog()?, SystemInformation::search_path(self));
+        alluvium_catalog::stored::Deparser { catalog: &catalog, search_path: &search_path, eval }
+            .publication_tables(name)
+    }
+
     fn transition_rows(&self, trigger: u32, new: bool) -> Result<alluvium_types::functions::FunctionRows> {
         self.rows_of_transition(trigger, new)
     }

@@ -38,7 +38,7 @@ pub fn without_literals(text: &str) -> String {
             }
             _ => false,
         };
-        follows_password = token.kind == Tk::Keyword(Kw::Password);
+        follows_password = matches!(token.kind, Tk::Keyword(Kw::Password | Kw::Connection));
         shown.push_str(&text[copied..if is_literal { token.start } else { token.end } as usize]);
         copied = token.end as usize;
         if is_literal {
@@ -52,10 +52,12 @@ pub fn without_literals(text: &str) -> String {
     shown
 }
 
-/// The text as it is, or [`without_literals`] if it contains the word "password" anywhere: it may be inside the body of a DO block.
+/// The text as it is, or [`without_literals`] if it contains the word "password", or both "subscription" and "connection". They count
+/// anywhere, because they may be inside the body of a DO block.
 pub fn without_passwords(text: &str) -> Cow<'_, str> {
-    const WORD: &[u8] = b"password";
-    match text.as_bytes().windows(WORD.len()).any(|window| window.eq_ignore_ascii_case(WORD)) {
+    let has =
+        |word: &str| text.as_bytes().windows(word.len()).any(|window| window.eq_ignore_ascii_case(word.as_bytes()));
+    match has("password") || (has("subscription") && has("connection")) {
         true => Cow::Owned(without_literals(text)),
         false => Cow::Borrowed(text),
     }

@@ -12,7 +12,7 @@ use crate::system::derived_oid;
 use crate::{Catalog, Oid, OperatorClass, Relation, class};
 
 /// The catalog table, OID and column number of an object.
-pub(crate) struct Address<'a> {
+pub struct Address<'a> {
     pub catalog: &'a Catalog,
     pub eval: &'a EvalContext,
     pub class: Oid,
@@ -168,6 +168,20 @@ impl Address<'_> {
                 Found { kind: "operator", schema, name: None, shown, within: None }
             }),
             class::SCHEMA => catalog.schema_name(oid).map(|name| Found::named("schema", None, name)),
+            class::PUBLICATION => catalog.publication(oid).map(|found| Found::named("publication", None, &found.name)),
+            class::SUBSCRIPTION => {
+                catalog.subscription(oid).map(|found| Found::named("subscription", None, &found.name))
+            }
+            class::PUBLICATION_TABLE | class::PUBLICATION_SCHEMA => {
+                catalog.publication_member(oid).and_then(|member| {
+                    let (kind, object) = match member.is_schema {
+                        true => ("publication namespace", catalog.schema_name(member.object)?.to_owned()),
+                        false => ("publication relation", catalog.relation_name(member.object, path)?),
+                    };
+                    let shown = format!("{object} in publication {}", catalog.publication(member.publication)?.name);
+                    Some(Found::unnamed(kind, None, shown))
+                })
+            }
             class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),
             class::DATABASE => catalog.database(oid).map(|database| Found::named("database", None, &database.name)),
             class::EXTENSION => {
@@ -183,8 +197,13 @@ impl Address<'_> {
     /// `pg_describe_object`.
     pub fn description(&self, path: &[String]) -> Result<Option<String>> {
         Ok(self.find(path)?.map(|found| {
-            let own =
-                format!("{} {}", if self.class == class::FUNCTION { "function" } else { found.kind }, found.shown);
+            let kind = match self.class {
+                class::FUNCTION => "function",
+                class::PUBLICATION_TABLE => "publication of table",
+                class::PUBLICATION_SCHEMA => "publication of schema",
+                _ => found.kind,
+            };
+            let own = format!("{kind} {}", found.shown);
             let Some(relation) = found.within else { return own };
             let name = self.catalog.relation_name(relation.oid(), path).unwrap_or_default();
             format!("{own} {} {} {name}", if found.kind == "column" { "of" } else { "on" }, relation.kind_name())

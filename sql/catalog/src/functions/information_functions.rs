@@ -140,9 +140,12 @@ pub fn call(
         // There are no such objects.
         (F::PgConversionIsVisible, _) => Ok(Datum::Null),
         (F::PgRelationIsPublishable, [Datum::Oid(oid)]) => {
-            let table =
-                catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
+            let table = catalog.table(*oid).filter(|table| table.is_publishable());
             Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
+        }
+        (F::PgGetReplicaIdentityIndex, [Datum::Oid(oid)]) => {
+            let index = catalog.table(*oid).and_then(|table| table.replica_identity_index());
+            Ok(index.map_or(Datum::Null, |(index, _)| Datum::Oid(index)))
         }
         (F::RowSecurityActive, [table]) => {
             let oid = match table {
@@ -264,6 +267,8 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_class" => Some(class::RELATION),
         "pg_namespace" => Some(class::SCHEMA),
         "pg_constraint" => Some(class::CONSTRAINT),
+        "pg_publication" => Some(class::PUBLICATION),
+        "pg_subscription" => Some(class::SUBSCRIPTION),
         "pg_policy" => Some(class::POLICY),
         "pg_statistic_ext" => Some(class::STATISTICS),
         "pg_trigger" => Some(class::TRIGGER),

@@ -1,6 +1,6 @@
 //! System functions that are answered from the catalog.
 
-pub(crate) mod address;
+pub mod address;
 pub(crate) mod administration;
 pub(crate) mod definition;
 pub mod information_functions;

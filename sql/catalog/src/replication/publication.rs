@@ -57,6 +57,13 @@ pub struct PublicationMember {
     pub program: Derived,
 }
 
+impl PublicationMember {
+    /// The positions of the columns in its column list and its filter.
+    pub fn used_columns(&self) -> impl Iterator<Item = usize> {
+        self.columns.iter().flatten().copied().chain(self.filter.iter().flat_map(|filter| filter.columns()))
+    }
+}
+
 /// The way in which one publication publishes the changes of a table.
 #[derive(Clone, Copy, Debug)]
 pub struct Published<'a> {

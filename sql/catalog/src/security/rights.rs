@@ -142,6 +142,9 @@ impl Catalog {
 
     /// Whether `role` may do this with one column, by a grant on the column alone.
     fn has_column_grant(&self, role: Oid, relation: &Relation, column: usize, privilege: Privilege) -> bool {
+        if let Relation::System(view) = relation {
+            return privilege == Privilege::Select && view.has_public_column(column);
+        }
         let stored = relation.privileges();
         if !stored.iter().any(|grant| grant.column == Some(column)) {
             return false;
@@ -310,6 +313,7 @@ impl Relation {
         match self {
             Relation::Table(table) => Box::new(table.live_columns().map(|(position, _)| position)),
             Relation::View(view) => Box::new(0..view.columns.len()),
+            Relation::System(view) => Box::new(0..view.columns.len()),
             _ => Box::new(0..0),
         }
     }

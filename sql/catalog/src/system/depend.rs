@@ -168,6 +168,15 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for operator in context.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");
     }
+    for member in context.publication_members() {
+        let (own, of) = match member.is_schema {
+            true => ((class::PUBLICATION_SCHEMA, member.oid, 0), class::SCHEMA),
+            false => ((class::PUBLICATION_TABLE, member.oid, 0), class::RELATION),
+        };
+        add(own, (class::PUBLICATION, member.publication, 0), "a");
+        add(own, (of, member.object, 0), "a");
+        member.used_columns().for_each(|at| add(own, column(member.object, at), "n"));
+    }
     context.tables().for_each(|table| add_parts(catalog, table, &mut add));
     for (dependent, dependency) in context.edges() {
         if let Some((to, deptype)) = referenced(catalog, dependent, &dependency) {

@@ -1,4 +1,4 @@
-//! System views that hold nothing here: publications, foreign tables and so on.
+//! System views that hold nothing here: foreign tables and so on.
 
 use alluvium_base::error::Result;
 
@@ -6,21 +6,6 @@ use super::SystemContext;
 use super::rows::{Rows, system_views};
 
 system_views! { "pg_catalog"
-    6104 pg_publication = empty {
-        oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,
-        pubdelete: BOOL, pubtruncate: BOOL, pubviaroot: BOOL
-    }
-    6106 pg_publication_rel = empty {
-        oid: OID, prpubid: OID, prrelid: OID, prqual: NODE_TREE, prattrs: INT2_ARRAY
-    }
-    6237 pg_publication_namespace = empty {
-        oid: OID, pnpubid: OID, pnnspid: OID
-    }
-    6100 pg_subscription = empty {
-        oid: OID, subdbid: OID, subskiplsn: PG_LSN, subname: NAME, subowner: OID, subenabled: BOOL, subbinary: BOOL,
-        substream: BOOL, subtwophasestate: INTERNAL_CHAR, subdisableonerr: BOOL, subconninfo: TEXT,
-        subslotname: NAME, subsynccommit: TEXT, subpublications: TEXT_ARRAY
-    }
     3118 pg_foreign_table = empty {
         ftrelid: OID, ftserver: OID, ftoptions: TEXT_ARRAY
     }
@@ -63,9 +48,6 @@ system_views! { "pg_catalog"
     }
     12023 pg_rules = empty {
         schemaname: NAME, tablename: NAME, rulename: NAME, definition: TEXT
-    }
-    12068 pg_publication_tables = empty {
-        pubname: NAME, schemaname: NAME, tablename: NAME, attnames: NAME_ARRAY, rowfilter: TEXT
     }
     12257 pg_replication_slots = empty {
         slot_name: NAME, plugin: NAME, slot_type: TEXT, datoid: OID, database: NAME, temporary: BOOL, active: BOOL,

@@ -16,6 +16,7 @@ mod operator_classes;
 mod policies;
 mod privileges;
 mod relations;
+mod replication;
 mod routines;
 mod rows;
 mod statistics;
@@ -70,8 +71,19 @@ impl SystemView {
     pub fn readable_by_all(&self) -> bool {
         !matches!(
             self.name,
-            "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_statistic_ext_data" | "pg_user_mapping" | "pg_largeobject"
+            "pg_authid"
+                | "pg_shadow"
+                | "pg_subscription"
+                | "pg_statistic"
+                | "pg_statistic_ext_data"
+                | "pg_user_mapping"
+                | "pg_largeobject"
         )
+    }
+
+    /// Whether everyone may read a column of a view that is not [`SystemView::readable_by_all`].
+    pub(crate) fn has_public_column(&self, position: usize) -> bool {
+        self.name == "pg_subscription" && self.columns.get(position).is_some_and(|(name, _)| *name != "subconninfo")
     }
 
     /// OID of its schema.
@@ -142,6 +154,7 @@ static VIEWS: &[&[SystemView]] = &[
     listings::VIEWS,
     privileges::VIEWS,
     policies::VIEWS,
+    replication::definitions::VIEWS,
     triggers::VIEWS,
     statistics::VIEWS,
     extended_statistics::VIEWS,

@@ -11,7 +11,8 @@ use alluvium_types::{Datum, relation_of_type};
 use super::{KeyKind, SystemContext, SystemView};
 use crate::collation::Collation;
 use crate::{
-    Cast, Catalog, CustomType, Edge, FIRST_USER_OID, Function, Oid, Operator, Relation, Schema, Sequence, Table, View,
+    Cast, Catalog, CustomType, Edge, FIRST_USER_OID, Function, Oid, Operator, PublicationMember, Relation, Schema,
+    Sequence, Table, View,
 };
 
 /// The objects whose rows a search asks for.
@@ -104,6 +105,7 @@ wanted_objects! {
     custom_type, custom_types: CustomType;
     function, functions: Function;
     operator, operators: Operator;
+    publication_member, publication_members: PublicationMember;
     cast, casts: Cast;
     user_collation, user_collations: Collation;
 }

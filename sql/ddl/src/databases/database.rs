@@ -294,7 +294,11 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     if database.template {
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
+    require_no_subscriptions(work, &database)?;
     require_unused(work, &database, statement.force)?;
+    // A session that has ended meanwhile may have created one.
+    work.refresh()?;
+    require_no_subscriptions(work, &database)?;
     let inside = work.context.manager.committed(database.oid)?;
     let transaction = work.context.transaction;
     for table in inside.tables() {
@@ -311,4 +315,14 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     work.delete_comments(class::DATABASE, database.oid)?;
     work.delete(ObjectKind::Database, database.oid)?;
     Ok(())
+}
+
+fn require_no_subscriptions(work: &DdlTransaction<'_>, database: &Database) -> Result<()> {
+    let detail = match work.catalog.subscriptions().filter(|found| found.database == database.oid).count() {
+        0 => return Ok(()),
+        1 => "There is 1 subscription.".to_owned(),
+        count => format!("There are {count} subscriptions."),
+    };
+    let message = format!("database \"{}\" is being used by logical replication subscription", database.name);
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))
 }

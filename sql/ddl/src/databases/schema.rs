@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::{Oid, Privilege, Schema, denied};
+use alluvium_catalog::{Oid, Schema};
 use alluvium_syntax::ast::{CreateSchema, Ddl, ObjectAction};
 
 use crate::DdlContext;
@@ -13,11 +13,7 @@ use crate::transaction::DdlTransaction;
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) -> Result<()> {
     let role = statement.owner.as_ref().map_or_else(|| work.current_role().cloned(), |owner| work.role(owner))?;
     let (name, owner) = (statement.name.as_ref().map_or(&role.name, |name| &name.name).clone(), role.oid);
-    let database = work.catalog.database(work.context.database).cloned();
-    let database = database.ok_or_else(|| SqlError::internal("the current database no longer exists"))?;
-    if !work.catalog.has_database_privilege(work.context.role, &database, Privilege::Create) {
-        return Err(denied("database", &database.name));
-    }
+    work.require_create_in_database(work.context.role)?;
     work.require_new_owner(owner, 0)?;
     refuse_reserved(&name)?;
     work.lock_name(SCHEMA_SPACE, &name)?;

@@ -36,6 +36,8 @@ pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
         match &mut object {
             Object::Table(table) => copy_trees(work, table)?,
             Object::Sequence(sequence) => copy_position(work, sequence)?,
+            // Subscriptions are not copied.
+            Object::Comment { class: alluvium_catalog::class::SUBSCRIPTION, .. } => continue,
             _ => {}
         }
         work.put_in(database, object)?;

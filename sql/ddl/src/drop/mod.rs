@@ -9,9 +9,10 @@ pub(crate) mod temporary;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::functions::address::Address;
 use alluvium_catalog::persistence::object::{Object, ObjectKind, comment_key};
 use alluvium_catalog::stored::Dependency;
-use alluvium_catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
+use alluvium_catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Publication, Relation, Table, class};
 use alluvium_syntax::ast::{DropObjects, ObjectKind as Kind};
 use alluvium_types::DataType;
 use alluvium_types::text_search::dictionary::Template;
@@ -61,6 +62,13 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Collation => name().and_then(|name| super::types::collation::find_root(work, &name, if_exists))?,
             Kind::Statistics => {
                 name().and_then(|name| super::maintenance::statistics::find_root(work, &name, if_exists))?
+            }
+            Kind::Publication => {
+                let found = work.find_standalone::<Publication>(&super::name_of(object)?.name, if_exists)?;
+                found.map(|found| Target::Publication(found.oid))
+            }
+            Kind::Subscription => {
+                return super::replication::subscription::drop(work, &super::name_of(object)?.name, if_exists);
             }
             Kind::Operator => super::routines::operator::find_root(work, object, if_exists)?,
             Kind::Cast => super::routines::cast::find_root(work, object, if_exists)?,
@@ -399,6 +407,8 @@ impl DdlTransaction<'_> {
             | Target::ForeignKey(..)
             | Target::Check(..)
             | Target::Policy(..)
+            | Target::Publication(_)
+            | Target::PublicationMember(..)
             | Target::Statistics(..)
             | Target::Trigger(..)
             | Target::DomainCheck(..)
@@ -532,6 +542,8 @@ impl DdlTransaction<'_> {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))
             }
+            Target::Publication(oid) => self.describe_address(class::PUBLICATION, oid),
+            Target::PublicationMember(_, oid) => self.describe_address(class::PUBLICATION_TABLE, oid),
             Target::Collation(oid) => self.describe_collation(oid),
             Target::TextSearch(oid) => self.describe_text_search(oid),
             Target::ForeignKey(table, key) => self.describe_foreign_key((table, key)),
@@ -584,6 +596,11 @@ impl DdlTransaction<'_> {
         }
     }
 
+    fn describe_address(&self, class: Oid, oid: Oid) -> String {
+        let address = Address { catalog: &self.catalog, eval: self.context.eval, class, oid, column: 0 };
+        address.description(self.context.search_path).ok().flatten().unwrap_or_default()
+    }
+
     /// Name of a relation, qualified where the search path would not find it.
     pub fn shown_name(&self, oid: Oid) -> String {
         self.catalog.relation_name(oid, self.context.search_path).unwrap_or_else(|| oid.to_string())
@@ -595,6 +612,7 @@ impl DdlTransaction<'_> {
             Target::Schema(oid) => {
                 self.delete_comments(class::SCHEMA, oid)?;
                 self.forget_defaults_in(oid)?;
+                self.drop_publication_members(oid)?;
                 self.delete(ObjectKind::Schema, oid)
             }
             Target::Table(oid) => {
@@ -606,6 +624,7 @@ impl DdlTransaction<'_> {
                     self.delete_comments(class::RELATION, index.oid)?;
                 }
                 self.remove_statistics_objects(&mut Table::clone(&table), None)?;
+                self.drop_publication_members(oid)?;
                 self.delete_trigger_comments(&table.triggers)?;
                 for policy in &table.row_security.policies {
                     self.delete_comments(class::POLICY, policy.oid)?;
@@ -648,6 +667,8 @@ impl DdlTransaction<'_> {
                 self.remove_index(&mut table, index)?;
                 self.put_table(table)
             }
+            Target::Publication(oid) => self.drop_publication(oid),
+            Target::PublicationMember(_, oid) => self.delete(ObjectKind::PublicationMember, oid),
             Target::Collation(oid) => self.drop_collation(oid),
             Target::TextSearch(oid) => self.drop_text_search(oid),
             Target::ForeignKey(table, key) => self.drop_foreign_key(table, key),

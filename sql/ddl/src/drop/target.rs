@@ -17,6 +17,9 @@ pub(crate) enum Target {
     Operator(Oid),
     Cast(Oid),
     Collation(Oid),
+    Publication(Oid),
+    /// A table's place in a publication, by table and member.
+    PublicationMember(Oid, Oid),
     /// A text search configuration or dictionary.
     TextSearch(Oid),
     /// An index that belongs to no constraint, by table and index.
@@ -58,6 +61,7 @@ impl Target {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
             Target::TextSearch(oid) | Target::Collation(oid) => oid,
+            Target::Publication(oid) | Target::PublicationMember(_, oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)
@@ -78,6 +82,7 @@ impl Target {
             | Target::ForeignKey(table, _)
             | Target::Check(table, _)
             | Target::Policy(table, _)
+            | Target::PublicationMember(table, _)
             | Target::Statistics(table, _)
             | Target::Trigger(table, _)
             | Target::Index(table, _)

@@ -38,6 +38,7 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
             work.give_relation(relation, to.oid)?;
         }
         work.give_statistics_objects(role, to.oid)?;
+        work.reassign_standalone(role, to.oid)?;
         work.disown_elsewhere(role, Some(to.oid));
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
             work.give_object(custom.oid, to.oid)?;
@@ -90,6 +91,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
     targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
     targets.extend(work.statistics_targets(|object| owned(object.owner)));
+    targets.extend(work.catalog.publications().filter(|it| owned(it.owner)).map(|it| Target::Publication(it.oid)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
@@ -281,6 +283,10 @@ impl DdlTransaction<'_> {
                 let name = catalog.text_search_name(object, self.context.search_path);
                 found.push(format!("owner of {} {name}", object.kind().noun()));
             }
+            let publications = catalog.publications().filter(|it| it.owner == role);
+            found.extend(publications.map(|it| format!("owner of publication {}", it.name)));
+            let subscriptions = catalog.subscriptions().filter(|it| it.owner == role && it.database == database.oid);
+            found.extend(subscriptions.map(|it| format!("owner of subscription {}", it.name)));
             let extensions = catalog.extensions().filter(|extension| extension.owner == role);
             found.extend(extensions.map(|extension| format!("owner of extension {}", extension.name)));
             for schema in catalog.schemas() {

@@ -37,6 +37,10 @@ impl DdlTransaction<'_> {
                     let message = format!("column \"{}\" is in a primary key", column.name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
+                if old.replica_identity_index().is_some_and(|(_, columns)| columns.contains(&at)) {
+                    let message = format!("column \"{}\" is in index used as replica identity", column.name);
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
                 if column.identity.is_some() {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
                 }
@@ -178,6 +182,7 @@ impl DdlTransaction<'_> {
         if let Some(reader) = self.column_readers(old, at).first() {
             let (user, rule) = match reader {
                 crate::drop::Target::Policy(..) => ("in a policy definition", ""),
+                Target::PublicationMember(..) => ("by a publication WHERE clause", ""),
                 crate::drop::Target::Trigger(..) => ("in a trigger definition", ""),
                 _ => ("by a view or rule", "rule _RETURN on "),
             };

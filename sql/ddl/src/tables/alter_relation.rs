@@ -218,6 +218,11 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
         let message = format!("cannot change logged status of table \"{name}\" because it is temporary");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
+    if unlogged && work.catalog.publication_members_of(found.oid()).next().is_some() {
+        let message = format!("cannot change table \"{name}\" to unlogged because it is part of a publication");
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail("Unlogged relations cannot be replicated."));
+    }
     if unlogged {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" stays logged"));
     }

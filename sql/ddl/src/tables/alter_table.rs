@@ -470,7 +470,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The views, materialized views, policies and triggers that read a column of a table.
+    /// The views, materialized views, policies, triggers and publications that read a column of a table.
     pub(crate) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
         let reader = |dependent| match dependent {
             Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
@@ -479,7 +479,10 @@ impl DdlTransaction<'_> {
             Dependent::Function(oid) => Some(Target::Function(oid)),
             _ => None,
         };
-        self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader).collect()
+        let readers = self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader);
+        let members = self.catalog.publication_members_of(table.oid);
+        let members = members.filter(|member| member.used_columns().any(|at| at == column));
+        readers.chain(members.map(|member| Target::PublicationMember(table.oid, member.oid))).collect()
     }
 
     pub(crate) fn drop_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {

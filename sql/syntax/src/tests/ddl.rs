@@ -141,3 +141,14 @@ fn errors_are_those_of_postgres() {
         ("revoke grant option for a from b", "42601 syntax error at or near \"from\" @27"),
     ]);
 }
+
+#[test]
+fn connection_strings_are_not_shown() {
+    for text in [
+        "create subscription s connection 'postgres://u:secret@h' publication p",
+        "ALTER SUBSCRIPTION s CONNECTION \"postgres://u:secret@h\"",
+        "do $$ begin alter subscription s connection 'postgres://u:secret@h'; end $$",
+    ] {
+        assert!(!crate::without_passwords(text).contains("secret"), "{text}");
+    }
+}

@@ -80,6 +80,15 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         },
     },
     TableFunction {
+        name: "pg_get_publication_tables",
+        args: &[T::TEXT],
+        columns: &[("relid", T::OID), ("attrs", T::new(BaseType::Int2Vector)), ("qual", T::new(BaseType::PgNodeTree))],
+        open: |context, args| match &args[0] {
+            Datum::Text(name) => rows(context.session.system_information().publication_tables(name, context)),
+            _ => rows(Ok(Vec::new())),
+        },
+    },
+    TableFunction {
         name: "aclexplode",
         args: &[TEXTS],
         columns: &[("grantor", T::OID), ("grantee", T::OID), ("privilege_type", T::TEXT), ("is_grantable", T::BOOL)],

@@ -89,6 +89,10 @@ pub trait SystemInformation: Send + Sync {
     fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows> {
         Err(SqlError::unsupported("reading a transition table without a session"))
     }
+    /// The rows of `pg_get_publication_tables`.
+    fn publication_tables(&self, name: &str, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
+        Err(SqlError::unsupported("reading a publication without a session"))
+    }
     /// Whether that role may read a column of a table, or with `None` the whole table.
     fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
         true

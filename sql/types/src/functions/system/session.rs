@@ -100,6 +100,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgConversionIsVisible, &[T::OID], T::BOOL),
     session(F::PgStatisticsObjIsVisible, &[T::OID], T::BOOL),
     session(F::PgTsConfigIsVisible, &[T::OID], T::BOOL),
+    session(F::PgGetReplicaIdentityIndex, &[T::REGCLASS], T::REGCLASS),
     session(F::PgRelationIsPublishable, &[T::REGCLASS], T::BOOL),
     session(F::RowSecurityActive, &[T::OID], T::BOOL),
     session(F::RowSecurityActive, &[T::TEXT], T::BOOL),

@@ -106,6 +106,7 @@ session_functions! {
     PgGetIndexdef "pg_get_indexdef",
     PgGetPartitionConstraintdef "pg_get_partition_constraintdef",
     PgGetPartkeydef "pg_get_partkeydef",
+    PgGetReplicaIdentityIndex "pg_get_replica_identity_index",
     PgGetRuledef "pg_get_ruledef",
     PgGetSerialSequence "pg_get_serial_sequence",
     PgGetStatisticsobjdef "pg_get_statisticsobjdef",

@@ -1,0 +1,112 @@
+//! `pg_publication` with its related views, and `pg_subscription`.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::{Datum, Row};
+
+use crate::stored::{Definition, Deparser};
+use crate::system::SystemContext;
+use crate::system::listings::schema;
+use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
+use crate::{PublishedActions, Table};
+
+system_views! { "pg_catalog"
+    6104 pg_publication = pg_publication {
+        oid: OID, pubname: NAME, pubowner: OID, puballtables: BOOL, pubinsert: BOOL, pubupdate: BOOL,
+        pubdelete: BOOL, pubtruncate: BOOL, pubviaroot: BOOL
+    }
+    6106 pg_publication_rel = pg_publication_rel {
+        oid: OID, prpubid: OID, prrelid: OID, prqual: NODE_TREE, prattrs: INT2_VECTOR
+    }
+    6237 pg_publication_namespace = pg_publication_namespace {
+        oid: OID, pnpubid: OID, pnnspid: OID
+    }
+    12068 pg_publication_tables = pg_publication_tables {
+        pubname: NAME, schemaname: NAME, tablename: NAME, attnames: NAME_ARRAY, rowfilter: TEXT
+    }
+    6100 pg_subscription = pg_subscription {
+        oid: OID, subdbid: OID, subskiplsn: PG_LSN, subname: NAME, subowner: OID, subenabled: BOOL, subbinary: BOOL,
+        substream: BOOL, subtwophasestate: INTERNAL_CHAR, subdisableonerr: BOOL, subconninfo: TEXT,
+        subslotname: NAME, subsynccommit: TEXT, subpublications: TEXT_ARRAY
+    }
+}
+
+fn attribute_numbers(columns: Option<&[usize]>) -> Datum {
+    columns.map_or(Datum::Null, |columns| int2_vector(columns.iter().map(|at| *at as i16 + 1)))
+}
+
+impl Deparser<'_> {
+    fn row_filter(&self, filter: Option<&Definition>, table: &Table) -> Result<Datum> {
+        Ok(filter.map(|filter| self.expression(filter, Some(table), false)).transpose()?.to_datum())
+    }
+
+    /// The rows of `pg_get_publication_tables`.
+    pub fn publication_tables(&self, name: &str) -> Result<Vec<Row>> {
+        let Some(publication) = self.catalog.publication_by_name(name) else {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist")));
+        };
+        let mut rows = Vec::new();
+        for found in self.catalog.published_tables(publication) {
+            let filter = self.row_filter(found.filter(), found.root)?;
+            rows.push(vec![Datum::Oid(found.root.oid), attribute_numbers(found.columns()), filter]);
+        }
+        Ok(rows)
+    }
+}
+
+fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for found in context.catalog.publications() {
+        let PublishedActions { insert, update, delete, truncate } = found.actions;
+        row!(rows,
+            oid: found.oid, pubname: &found.name, pubowner: found.owner, puballtables: found.all_tables,
+            pubinsert: insert, pubupdate: update, pubdelete: delete, pubtruncate: truncate, pubviaroot: found.via_root);
+    }
+    Ok(())
+}
+
+fn pg_publication_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for member in context.catalog.publication_members() {
+        let Some(table) = context.catalog.table(member.object) else { continue };
+        row!(rows,
+            oid: member.oid, prpubid: member.publication, prrelid: table.oid,
+            prqual: context.deparse(|shown| shown.row_filter(member.filter.as_ref(), table))?,
+            prattrs: attribute_numbers(member.columns.as_deref()));
+    }
+    Ok(())
+}
+
+fn pg_publication_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for member in context.catalog.publication_members().filter(|member| member.is_schema) {
+        row!(rows, oid: member.oid, pnpubid: member.publication, pnnspid: member.object);
+    }
+    Ok(())
+}
+
+fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let catalog = context.catalog;
+    for found in catalog.publications().flat_map(|publication| catalog.published_tables(publication)) {
+        let table = found.root;
+        let listed = table.live_columns().filter(|(at, _)| found.columns().is_none_or(|columns| columns.contains(at)));
+        let names: Vec<String> = listed.map(|(_, column)| column.name.clone()).collect();
+        row!(rows,
+            pubname: &found.publication.name, schemaname: schema(context, table.schema), tablename: &table.name,
+            attnames: (!names.is_empty()).then(|| name_array(names)),
+            rowfilter: context.deparse(|shown| shown.row_filter(found.filter(), table))?);
+    }
+    Ok(())
+}
+
+fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let catalog = context.catalog;
+    // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
+    let shows_connection = !catalog.is_past() && catalog.is_superuser(context.information().current_role());
+    for found in catalog.subscriptions() {
+        row!(rows,
+            oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
+            subname: &found.name, subowner: found.owner, subenabled: found.enabled, subbinary: found.binary,
+            substream: found.streaming, subtwophasestate: "d", subdisableonerr: found.disable_on_error,
+            subconninfo: if shows_connection { found.connection.0.as_str() } else { "" },
+            subslotname: found.slot_name.as_ref(), subsynccommit: &found.synchronous_commit,
+            subpublications: text_array(&found.publications));
+    }
+    Ok(())
+}

@@ -1,0 +1,3 @@
+//! The system views of logical replication.
+
+pub(super) mod definitions;

@@ -1,0 +1,7 @@
+//! Publications and subscriptions.
+
+mod members;
+mod options;
+pub(crate) mod publication;
+mod row_filter;
+pub(crate) mod subscription;

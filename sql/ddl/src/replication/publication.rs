@@ -1,0 +1,138 @@
+//! CREATE, ALTER and DROP PUBLICATION.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::{Oid, Publication, PublishedActions, class};
+use alluvium_syntax::ast::{
+    AlterPublication, CreatePublication, Definition, ListChange, PublicationAction, PublicationObject,
+};
+
+use super::members;
+use super::options::{Options, invalid, syntax_error};
+use crate::transaction::DdlTransaction;
+
+/// CREATE PUBLICATION.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePublication) -> Result<()> {
+    work.require_create_in_database(work.context.role)?;
+    if statement.all_tables {
+        work.require_superuser_or(|_| false, "must be superuser to create FOR ALL TABLES publication")?;
+    }
+    work.claim_standalone_name::<Publication>(&statement.name.name)?;
+    let mut publication = Publication {
+        oid: work.allocate_oid()?,
+        name: statement.name.name.clone(),
+        owner: work.context.role,
+        all_tables: statement.all_tables,
+        actions: PublishedActions::ALL,
+        via_root: false,
+        ddl: false,
+    };
+    set_options(&mut publication, &statement.options)?;
+    if has_schema(&statement.objects) {
+        work.require_superuser_or(|_| false, "must be superuser to create FOR TABLES IN SCHEMA publication")?;
+    }
+    work.put(Object::Publication(publication.clone()))?;
+    members::change(work, &publication, ListChange::Add, &statement.objects)
+}
+
+/// ALTER PUBLICATION with objects or options.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterPublication) -> Result<()> {
+    let mut publication: Publication = work.lock_standalone(&statement.name.name)?;
+    match &statement.action {
+        PublicationAction::Options(options) => {
+            set_options(&mut publication, options)?;
+            if !publication.via_root {
+                require_whole_partitioned_tables(work, &publication)?;
+            }
+            work.put(Object::Publication(publication))
+        }
+        PublicationAction::Objects(change, objects) => {
+            if *change != ListChange::Drop && has_schema(objects) {
+                work.require_superuser_or(|_| false, "must be superuser to add or set schemas")?;
+            }
+            if publication.all_tables {
+                let message = format!("publication \"{}\" is defined as FOR ALL TABLES", publication.name);
+                let kinds = if has_schema(objects) { "Schemas" } else { "Tables" };
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_detail(format!("{kinds} cannot be added to or dropped from FOR ALL TABLES publications.")));
+            }
+            members::change(work, &publication, *change, objects)
+        }
+    }
+}
+
+fn has_schema(objects: &[PublicationObject]) -> bool {
+    objects.iter().any(|object| matches!(object, PublicationObject::Schema(_)))
+}
+
+fn set_options(publication: &mut Publication, given: &[Definition]) -> Result<()> {
+    let options = Options::new(given, &["publish", "publish_via_partition_root", "ddl"], "publication")?;
+    if let Some(list) = options.text("publish")? {
+        publication.actions = actions(&list)?;
+    }
+    publication.via_root = options.boolean("publish_via_partition_root", publication.via_root)?;
+    publication.ddl = options.boolean("ddl", publication.ddl)?;
+    if publication.ddl && !publication.all_tables {
+        return Err(invalid("the option \"ddl\" requires a FOR ALL TABLES publication"));
+    }
+    Ok(())
+}
+
+fn actions(list: &str) -> Result<PublishedActions> {
+    let mut actions = PublishedActions::default();
+    if list.trim().is_empty() {
+        return Ok(actions);
+    }
+    for word in list.to_ascii_lowercase().split(',') {
+        match word.trim().trim_matches('"') {
+            "insert" => actions.insert = true,
+            "update" => actions.update = true,
+            "delete" => actions.delete = true,
+            "truncate" => actions.truncate = true,
+            "" => return Err(syntax_error("invalid list syntax in parameter \"publish\"")),
+            other => {
+                return Err(syntax_error(format!(
+                    "unrecognized value for publication option \"publish\": \"{other}\""
+                )));
+            }
+        }
+    }
+    Ok(actions)
+}
+
+/// 22023 if a partitioned table has a row filter or a column list, which would not apply to its partitions.
+fn require_whole_partitioned_tables(work: &DdlTransaction<'_>, publication: &Publication) -> Result<()> {
+    for member in work.catalog.publication_members_of(publication.oid) {
+        if let Some(table) = work.catalog.table(member.object).filter(|table| table.is_partitioned())
+            && (member.filter.is_some() || member.columns.is_some())
+        {
+            let clause = if member.filter.is_some() { "WHERE clause" } else { "column list" };
+            let (option, name) = ("publish_via_partition_root", &publication.name);
+            let detail = format!(
+                "The publication contains a {clause} for partitioned table \"{}\", which is not allowed when \"{option}\" is false.",
+                table.name
+            );
+            let message = format!("cannot set parameter \"{option}\" to false for publication \"{name}\"");
+            return Err(invalid(message).with_detail(detail));
+        }
+    }
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    /// Drops a publication with its members.
+    pub(crate) fn drop_publication(&mut self, oid: Oid) -> Result<()> {
+        self.lock(oid, TableLockMode::AccessExclusive)?;
+        self.refresh()?;
+        self.drop_publication_members(oid)?;
+        self.delete_comments(class::PUBLICATION, oid)?;
+        self.delete(ObjectKind::Publication, oid)
+    }
+
+    /// Drops the members of a locked publication, or those that stand for a locked table or schema.
+    pub(crate) fn drop_publication_members(&mut self, of: Oid) -> Result<()> {
+        let members: Vec<Oid> = self.catalog.publication_members_of(of).map(|member| member.oid).collect();
+        members.into_iter().try_for_each(|member| self.delete(ObjectKind::PublicationMember, member))
+    }
+}

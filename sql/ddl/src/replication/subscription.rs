@@ -1,0 +1,273 @@
+//! The catalog's part of CREATE, ALTER and DROP SUBSCRIPTION. The session takes the [`SubscriptionSteps`] afterwards, in the same
+//! transaction.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::{ConnectionString, Oid, Subscription, class};
+use alluvium_storage::Lsn;
+use alluvium_syntax::ast::{
+    AlterSubscription, CreateSubscription, Ddl, Definition, Ident, ListChange, SubscriptionAction,
+};
+use alluvium_types::text::{MAX_NAME_BYTES, parse_bool};
+
+use super::options::{Options, invalid, syntax_error};
+use crate::transaction::DdlTransaction;
+use crate::{DdlContext, in_statement};
+
+/// The options that ALTER SUBSCRIPTION … SET takes.
+const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin"];
+/// The further options of CREATE SUBSCRIPTION.
+const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "two_phase"];
+
+/// The work at the source that a statement asks for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SubscriptionSteps {
+    /// Whether the list of tables is read from the source.
+    pub refresh: bool,
+    /// Whether the rows of the tables that are new in that list are copied.
+    pub copy_data: bool,
+    pub create_slot: bool,
+}
+
+impl SubscriptionSteps {
+    /// The steps of CREATE or ALTER SUBSCRIPTION; none for any other statement.
+    pub fn of(statement: &Ddl) -> Result<Self> {
+        match statement {
+            Ddl::CreateSubscription(create) => Self::of_create(&create_options(create)?),
+            Ddl::AlterSubscription(alter) => Self::of_action(&alter.action),
+            _ => Ok(Self::default()),
+        }
+    }
+
+    fn of_create(options: &Options) -> Result<Self> {
+        let refresh = options.boolean("connect", true)?;
+        let copy_data = options.boolean("copy_data", refresh)?;
+        Ok(Self { refresh, copy_data, create_slot: options.boolean("create_slot", refresh)? })
+    }
+
+    fn of_action(action: &SubscriptionAction) -> Result<Self> {
+        let options = match action {
+            SubscriptionAction::Publications { options, .. } => read(options, &["refresh", "copy_data"])?,
+            SubscriptionAction::RefreshPublication(options) => read(options, &["copy_data"])?,
+            _ => return Ok(Self::default()),
+        };
+        let refresh = options.boolean("refresh", true)?;
+        Ok(Self { refresh, copy_data: options.boolean("copy_data", true)? && refresh, create_slot: false })
+    }
+}
+
+/// The name of a statement whose steps a rollback would not undo.
+pub(crate) fn forbidden_in_block(statement: &Ddl) -> Option<&'static str> {
+    let steps = SubscriptionSteps::of(statement).ok()?;
+    match statement {
+        Ddl::AlterSubscription(alter) => steps.refresh.then(|| refresh_command(&alter.action)),
+        _ => steps.create_slot.then_some("CREATE SUBSCRIPTION ... WITH (create_slot = true)"),
+    }
+}
+
+fn refresh_command(action: &SubscriptionAction) -> &'static str {
+    match action {
+        SubscriptionAction::Publications { .. } => "ALTER SUBSCRIPTION with refresh",
+        _ => "ALTER SUBSCRIPTION ... REFRESH",
+    }
+}
+
+/// Locks and changes a subscription, without a check of privileges. Returns it as changed, or `None` if it has been dropped.
+pub fn update_subscription(
+    oid: Oid,
+    context: &DdlContext<'_>,
+    change: impl FnOnce(&mut Subscription),
+) -> Result<Option<Subscription>> {
+    in_statement(context, |work| {
+        work.lock(oid, TableLockMode::AccessExclusive)?;
+        work.refresh()?;
+        let Some(old) = work.catalog.subscription(oid).cloned() else { return Ok(None) };
+        let mut new = Subscription::clone(&old);
+        change(&mut new);
+        if new != *old {
+            work.put(Object::Subscription(new.clone()))?;
+        }
+        Ok(Some(new))
+    })
+}
+
+fn read(given: &[Definition], known: &[&str]) -> Result<Options> {
+    Options::new(given, known, "subscription")
+}
+
+fn create_options(statement: &CreateSubscription) -> Result<Options> {
+    read(&statement.options, &[SETTABLE, INITIAL].concat())
+}
+
+/// CREATE SUBSCRIPTION.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscription) -> Result<()> {
+    let (name, options) = (&statement.name.name, create_options(statement)?);
+    let connects = SubscriptionSteps::of_create(&options)?.refresh;
+    let mut subscription = Subscription {
+        oid: work.allocate_oid()?,
+        database: work.context.database,
+        name: name.clone(),
+        owner: work.context.role,
+        connection: ConnectionString(statement.connection.clone()),
+        publications: Vec::new(),
+        slot_name: Some(name.clone()),
+        enabled: options.boolean("enabled", connects)?,
+        binary: false,
+        streaming: false,
+        local_origin_only: false,
+        disable_on_error: false,
+        synchronous_commit: "off".to_owned(),
+        skip_lsn: None,
+        home: None,
+    };
+    set_options(&mut subscription, &options)?;
+    if options.boolean("two_phase", false)? {
+        return Err(SqlError::unsupported("the subscription option two_phase"));
+    }
+    if !connects {
+        require_off(&options, "connect = false", &["enabled", "create_slot", "copy_data"], false)?;
+    } else if subscription.slot_name.is_none() {
+        require_off(&options, "slot_name = NONE", &["enabled", "create_slot"], true)?;
+    }
+    work.require_superuser_or(|_| false, "must be superuser to create subscriptions")?;
+    work.claim_standalone_name::<Subscription>(name)?;
+    change_publications(&mut subscription, ListChange::Set, &statement.publications)?;
+    if !connects {
+        let command = "ALTER SUBSCRIPTION ... REFRESH PUBLICATION";
+        work.warning(format!("tables were not subscribed, you will have to run {command} to subscribe the tables"));
+    }
+    work.put(Object::Subscription(subscription))
+}
+
+/// 42601 if one of the options is on, which `cause` rules out.
+fn require_off(options: &Options, cause: &str, names: &[&str], default: bool) -> Result<()> {
+    for name in names {
+        if options.boolean(name, false)? {
+            return Err(syntax_error(format!("{cause} and {name} = true are mutually exclusive options")));
+        }
+        if options.boolean(name, default)? {
+            return Err(syntax_error(format!("subscription with {cause} must also set {name} = false")));
+        }
+    }
+    Ok(())
+}
+
+/// ALTER SUBSCRIPTION, other than RENAME and OWNER TO.
+pub(crate) fn alter(
+    work: &mut DdlTransaction<'_>,
+    AlterSubscription { name, action }: &AlterSubscription,
+) -> Result<()> {
+    let wrong_state = |message: &str| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    let mut subscription: Subscription = work.lock_standalone(&name.name)?;
+    match action {
+        SubscriptionAction::Connection(connection) => {
+            work.require_superuser_or(|_| false, "must be superuser to change the connection of a subscription")?;
+            subscription.connection = ConnectionString(connection.clone());
+        }
+        SubscriptionAction::Publications { change, names, .. } => {
+            change_publications(&mut subscription, *change, names)?
+        }
+        SubscriptionAction::RefreshPublication(_) | SubscriptionAction::RefreshSequences => {}
+        SubscriptionAction::Enable(true) if subscription.slot_name.is_none() => {
+            return Err(wrong_state("cannot enable subscription that does not have a slot name"));
+        }
+        SubscriptionAction::Enable(enabled) => subscription.enabled = *enabled,
+        SubscriptionAction::Options(options) => {
+            set_options(&mut subscription, &read(options, SETTABLE)?)?;
+            if subscription.enabled && subscription.slot_name.is_none() {
+                return Err(wrong_state("cannot set slot_name = NONE for enabled subscription"));
+            }
+        }
+        SubscriptionAction::Skip(options) => {
+            let lsn = read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none");
+            subscription.skip_lsn = lsn.as_deref().map(skip_lsn).transpose()?;
+            work.require_superuser_or(|_| false, "must be superuser to skip transaction")?;
+        }
+    }
+    if SubscriptionSteps::of_action(action)?.refresh && !subscription.enabled {
+        return Err(wrong_state(&format!("{} is not allowed for disabled subscriptions", refresh_command(action))));
+    }
+    work.put(Object::Subscription(subscription))
+}
+
+/// DROP SUBSCRIPTION.
+pub(crate) fn drop(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -> Result<()> {
+    let Some(found) = work.find_standalone::<Subscription>(name, if_exists)? else { return Ok(()) };
+    work.delete_comments(class::SUBSCRIPTION, found.oid)?;
+    work.delete(ObjectKind::Subscription, found.oid)
+}
+
+fn set_options(subscription: &mut Subscription, options: &Options) -> Result<()> {
+    if let Some(name) = options.text("slot_name")? {
+        check_slot_name(&name)?;
+        subscription.slot_name = (name != "none").then_some(name);
+    }
+    if let Some(level) = options.text("synchronous_commit")? {
+        let is_named = ["local", "remote_write", "remote_apply"].iter().any(|known| level.eq_ignore_ascii_case(known));
+        if !is_named && parse_bool(&level).is_err() {
+            return Err(invalid(format!("invalid value for parameter \"synchronous_commit\": \"{level}\"")));
+        }
+        subscription.synchronous_commit = level;
+    }
+    if let Some(origin) = options.text("origin")? {
+        subscription.local_origin_only = origin.eq_ignore_ascii_case("none");
+        if !subscription.local_origin_only && !origin.eq_ignore_ascii_case("any") {
+            return Err(invalid(format!("unrecognized origin value: \"{origin}\"")));
+        }
+    }
+    // Dumps of PostgreSQL 18 have this value.
+    let is_parallel = matches!(options.text("streaming"), Ok(Some(mode)) if mode.eq_ignore_ascii_case("parallel"));
+    subscription.streaming = is_parallel || options.boolean("streaming", subscription.streaming)?;
+    subscription.binary = options.boolean("binary", subscription.binary)?;
+    subscription.disable_on_error = options.boolean("disable_on_error", subscription.disable_on_error)?;
+    Ok(())
+}
+
+fn check_slot_name(name: &str) -> Result<()> {
+    let (state, problem) = match name.len() {
+        0 => (SqlState::INVALID_NAME, "is too short"),
+        length if length > MAX_NAME_BYTES => (SqlState::NAME_TOO_LONG, "is too long"),
+        _ if name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) => return Ok(()),
+        _ => (SqlState::INVALID_NAME, "contains invalid character"),
+    };
+    Err(SqlError::new(state, format!("replication slot name \"{name}\" {problem}")))
+}
+
+fn skip_lsn(text: &str) -> Result<u64> {
+    match text.parse::<Lsn>() {
+        Ok(Lsn(0)) => Err(invalid(format!("invalid WAL location (LSN): {text}"))),
+        Ok(Lsn(lsn)) => Ok(lsn),
+        Err(_) => {
+            let message = format!("invalid input syntax for type pg_lsn: \"{text}\"");
+            Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message))
+        }
+    }
+}
+
+fn change_publications(subscription: &mut Subscription, change: ListChange, names: &[Ident]) -> Result<()> {
+    let Subscription { publications, name: own, .. } = subscription;
+    if change == ListChange::Set {
+        publications.clear();
+    }
+    for (at, Ident { name, .. }) in names.iter().enumerate() {
+        if names[..at].iter().any(|earlier| earlier.name == *name) {
+            let message = format!("publication name \"{name}\" used more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        let refused = |state, word: &str| {
+            SqlError::new(state, format!("publication \"{name}\" is {word} in subscription \"{own}\""))
+        };
+        match (change, publications.contains(name)) {
+            (ListChange::Drop, true) => publications.retain(|known| known != name),
+            (ListChange::Drop, false) => return Err(refused(SqlState::INVALID_OBJECT_DEFINITION, "not")),
+            (_, true) => return Err(refused(SqlState::DUPLICATE_OBJECT, "already")),
+            (_, false) => publications.push(name.clone()),
+        }
+    }
+    if publications.is_empty() {
+        let message = "cannot drop all the publications from a subscription";
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    Ok(())
+}
