@@ -86,6 +86,7 @@ pub use relations::trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint,
 pub use relations::tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
 pub use replication::publication::{Publication, PublicationMember, Published, PublishedActions};
 pub use replication::subscription::{ConnectionString, Subscription, SubscriptionHome};
+pub use routines::event_trigger::{DdlEvent, EventTrigger};
 pub use routines::function::{
     Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody,
 };
@@ -135,6 +136,8 @@ pub mod class {
     pub const STATISTICS: Oid = 3381;
     /// `pg_trigger`
     pub const TRIGGER: Oid = 2620;
+    /// `pg_event_trigger`
+    pub const EVENT_TRIGGER: Oid = 3466;
     /// `pg_publication`
     pub const PUBLICATION: Oid = 6104;
     /// `pg_publication_rel`

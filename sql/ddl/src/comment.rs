@@ -3,10 +3,10 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, comment_key};
-use alluvium_catalog::{Column, Domain, Oid, Publication, Relation, Subscription, class};
+use alluvium_catalog::{Column, Domain, EventTrigger, Oid, Publication, Relation, Subscription, class};
 use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
-use super::constraints::constraint::{FoundConstraint, find_constraint};
+use super::constraints::constraint::constraint_oid;
 use super::name_of;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_column, undefined_relation};
 
@@ -75,6 +75,9 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         ObjectKind::Statistics => {
             let found = work.lock_statistics_object(&qualified(name_of(object)?, work)?, false, false)?;
             (class::STATISTICS, found.map_or(0, |(_, own)| own.oid), 0)
+        }
+        ObjectKind::EventTrigger => {
+            (class::EVENT_TRIGGER, work.lock_standalone::<EventTrigger>(&name_of(object)?.name)?.oid, 0)
         }
         ObjectKind::Publication => {
             (class::PUBLICATION, work.lock_standalone::<Publication>(&name_of(object)?.name)?.oid, 0)
@@ -159,13 +162,7 @@ fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
 /// The OID of a constraint, with its table locked. NOT NULL and NOT ENFORCED constraints have none.
 fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Option<Oid>> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
-    let oid = match find_constraint(&table, name) {
-        Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),
-        Some(FoundConstraint::Unique(oid)) => table.index(oid).map(|index| index.constraint_oid),
-        Some(FoundConstraint::Check(at)) => Some(table.checks[at].oid),
-        Some(FoundConstraint::ForeignKey(at)) => Some(table.foreign_keys[at].oid),
-        None => table.constraint_trigger(name).map(|constraint| constraint.oid),
-    };
+    let oid = constraint_oid(&table, name);
     let is_not_null = |column: &Column| {
         column.not_null
             && names_not_null(name, &column.tuning.not_null_name, &format!("{}_{}", table.name, column.name))

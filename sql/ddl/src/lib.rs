@@ -46,11 +46,14 @@ mod trigger;
 
 mod transaction;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
-use alluvium_catalog::{CatalogChanges, CatalogManager, Oid, Publication, Subscription, TemporaryObjects};
+use alluvium_catalog::{
+    CatalogChanges, CatalogManager, EventTrigger, Oid, Publication, Subscription, TemporaryObjects,
+};
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{OperatorMemory, StatementRunner};
 use alluvium_storage::spill::SpillSpace;
@@ -68,6 +71,10 @@ pub use self::replication::subscription::{SubscriptionSteps, update_subscription
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::tables::truncate::refill;
 use self::transaction::DdlTransaction;
+use self::trigger::event::commands::dispatch_and_collect;
+pub use self::trigger::event::journal::DdlEffects;
+use self::trigger::event::journal::Journal;
+pub use self::trigger::event::tags::fires_event_triggers;
 
 /// A command tag, such as `CREATE TABLE` or `SELECT 3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,6 +137,28 @@ pub fn execute_with(
     variables: Option<binder::VariableValues<'_>>,
     context: &DdlContext<'_>,
 ) -> Result<CommandTag> {
+    run(statement, source, variables, None, context)
+}
+
+/// As [`execute_with`], and returns the effects that event triggers can read.
+pub fn execute_journaled(
+    statement: &Ddl,
+    source: &str,
+    variables: Option<binder::VariableValues<'_>>,
+    context: &DdlContext<'_>,
+) -> Result<(CommandTag, DdlEffects)> {
+    let journal = RefCell::new(Journal::default());
+    let tag = run(statement, source, variables, Some(&journal), context)?;
+    Ok((tag, journal.into_inner().finish(statement)))
+}
+
+fn run(
+    statement: &Ddl,
+    source: &str,
+    variables: Option<binder::VariableValues<'_>>,
+    journal: Option<&RefCell<Journal>>,
+    context: &DdlContext<'_>,
+) -> Result<CommandTag> {
     let read_only = || {
         let message = format!("cannot execute {} in a read-only transaction", statement.tag());
         SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
@@ -146,8 +175,9 @@ pub fn execute_with(
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
         let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
-        let mut inner = DdlTransaction { context, catalog, step, variables, source, reach: Default::default() };
-        let tag = dispatch(statement, &mut inner)?;
+        let mut inner =
+            DdlTransaction { context, catalog, step, variables, source, journal, reach: Default::default() };
+        let tag = dispatch_and_collect(statement, &mut inner)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     })
     .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })
@@ -239,6 +269,8 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreatePolicy(create) => security::policy::create(work, create),
         Ddl::AlterPolicy(alter) => security::policy::alter(work, alter),
         Ddl::CreateTrigger(create) => trigger::create(work, create),
+        Ddl::CreateEventTrigger(create) => trigger::event::create(work, create),
+        Ddl::AlterEventTrigger(alter) => trigger::event::alter(work, alter),
         Ddl::CreatePublication(create) => replication::publication::create(work, create),
         Ddl::AlterPublication(alter) => replication::publication::alter(work, alter),
         Ddl::CreateSubscription(create) => replication::subscription::create(work, create),
@@ -267,6 +299,7 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
             routines::routine::alter(work, *kind, object, action)
         }
         (ObjectKind::Collation, _) => types::collation::alter(work, name_of(object)?, action),
+        (ObjectKind::EventTrigger, _) => work.alter_standalone::<EventTrigger>(&name_of(object)?.name, action),
         (ObjectKind::Publication, _) => work.alter_standalone::<Publication>(&name_of(object)?.name, action),
         (ObjectKind::Subscription, _) => work.alter_standalone::<Subscription>(&name_of(object)?.name, action),
         (ObjectKind::Operator, _) => routines::operator::alter(work, object, action),

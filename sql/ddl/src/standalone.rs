@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::{Catalog, Oid, Privilege, Publication, Subscription, class, denied};
+use alluvium_catalog::{Catalog, EventTrigger, Oid, Privilege, Publication, Subscription, class, denied};
 use alluvium_syntax::ast::ObjectAction;
 
 use crate::drop::missing;
@@ -59,6 +59,7 @@ macro_rules! standalone {
     };
 }
 
+standalone!(EventTrigger, "event trigger", EVENT_TRIGGER, event_trigger, event_trigger_by_name);
 standalone!(Publication, "publication", PUBLICATION, publication, publication_by_name);
 standalone!(Subscription, "subscription", SUBSCRIPTION, subscription, subscription_by_name);
 
@@ -107,6 +108,7 @@ impl DdlTransaction<'_> {
     /// REASSIGN OWNED.
     pub(crate) fn reassign_standalone(&mut self, from: Oid, to: Oid) -> Result<()> {
         let catalog = self.catalog.clone();
+        catalog.event_triggers().try_for_each(|found| self.reassign_one(&**found, from, to))?;
         catalog.publications().try_for_each(|found| self.reassign_one(&**found, from, to))?;
         let mut subscriptions = catalog.subscriptions().filter(|found| found.database == catalog.database_oid());
         subscriptions.try_for_each(|found| self.reassign_one(&**found, from, to))

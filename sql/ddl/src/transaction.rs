@@ -17,6 +17,7 @@ use alluvium_types::DataType;
 use alluvium_types::text::MAX_NAME_BYTES;
 
 use super::tables::temporary::Reach;
+use super::trigger::event::journal::Journal;
 use super::{DdlContext, Notice};
 
 /// A running DDL statement.
@@ -29,6 +30,8 @@ pub(super) struct DdlTransaction<'a> {
     pub variables: Option<alluvium_planner::binder::VariableValues<'a>>,
     /// The text that the positions in the statement refer to; empty without one.
     pub source: &'a str,
+    /// The record of its effects, if event triggers may read them.
+    pub journal: Option<&'a RefCell<Journal>>,
     /// The kinds of objects that the statement has worked on so far.
     pub reach: Cell<Reach>,
 }
@@ -77,7 +80,7 @@ pub(super) fn relation_of_column(
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog, step, variables: None, source: "", reach: Cell::default() })
+        Ok(Self { context, catalog, step, variables: None, source: "", journal: None, reach: Cell::default() })
     }
 
     /// Reads the catalog again: after every lock that was waited for.
@@ -127,7 +130,8 @@ impl<'a> DdlTransaction<'a> {
     /// Writes an object of the session's database.
     pub fn put(&mut self, object: Object) -> Result<()> {
         let before = self.attributes_before(&object);
-        self.put_in(self.context.database, object)?;
+        let database = self.context.database;
+        self.journaled(object.key(database), |work| work.put_in(database, object))?;
         before.map_or(Ok(()), |before| self.follow_attributes(&before))
     }
 
@@ -208,6 +212,10 @@ impl<'a> DdlTransaction<'a> {
     }
 
     pub fn delete_key(&mut self, key: ObjectKey) -> Result<()> {
+        self.journaled(key, |work| work.delete_catalog_row(key))
+    }
+
+    fn delete_catalog_row(&mut self, key: ObjectKey) -> Result<()> {
         if key.is_temporary() {
             self.context.changes.lock().delete_temporary(key);
         } else {

@@ -155,7 +155,10 @@ impl Instance {
 /// The type of each variable.
 fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot>> {
     let mut given = types.parameters.clone();
-    given.extend([DataType::BOOL, types.result]);
+    match program.declaration.kind {
+        RoutineKind::EventTrigger => given.extend([DataType::BOOL, DataType::TEXT, DataType::TEXT]),
+        _ => given.extend([DataType::BOOL, types.result]),
+    }
     if program.declaration.kind == RoutineKind::Trigger {
         given.push(types.result);
         given.extend(TRIGGER_VARIABLES.map(|(_, data_type)| data_type));

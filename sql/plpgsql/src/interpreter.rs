@@ -25,6 +25,8 @@ pub struct Call<'a> {
     pub row_type: Option<&'a Arc<RowType>>,
     /// The event that a trigger function is called for.
     pub trigger: Option<&'a TriggerCall<'a>>,
+    /// TG_EVENT and TG_TAG, for the function of an event trigger.
+    pub event: Option<[&'a str; 2]>,
 }
 
 /// A value with its type.
@@ -130,6 +132,9 @@ impl Instance {
         values[found] = Datum::Bool(false);
         if let Some(trigger) = call.trigger {
             self.set_trigger_variables(trigger, &mut values[found + 1..], host)?;
+        }
+        if let Some([event, tag]) = call.event {
+            (values[found + 1], values[found + 2]) = (Datum::text(event), Datum::text(tag));
         }
         Ok(values)
     }

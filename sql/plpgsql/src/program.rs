@@ -15,6 +15,7 @@ pub enum RoutineKind {
     Function,
     Procedure,
     Trigger,
+    EventTrigger,
 }
 
 /// A parameter of a routine.
@@ -82,6 +83,8 @@ impl Program {
         let mut implicit = vec!["found"];
         if declaration.kind == RoutineKind::Trigger {
             implicit.extend(["new", "old"].into_iter().chain(TRIGGER_VARIABLES.map(|(name, _)| name)));
+        } else if declaration.kind == RoutineKind::EventTrigger {
+            implicit.extend(["tg_event", "tg_tag"]);
         } else if result == PlResult::Value && declaration.result.base.is_polymorphic() {
             implicit.push("$0");
         }

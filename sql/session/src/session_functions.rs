@@ -431,6 +431,14 @@ impl SystemInformation for SessionContext {
         self.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
     }
 
+    fn ddl_commands(&self, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        self.commands_of_event(eval)
+    }
+
+    fn dropped_objects(&self) -> Result<Vec<alluvium_types::Row>> {
+        self.drops_of_event()
+    }
+
     fn publication_tables(&self, name: &str, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
         let (catalog, search_path) = (self.catalog()?, SystemInformation::search_path(self));
         alluvium_catalog::stored::Deparser { catalog: &catalog, search_path: &search_path, eval }

@@ -167,6 +167,7 @@ const OWN: &[Definition] = &[
     ),
     user("enable_sort", Kind::Bool, "on", "Whether plans may sort where an index gives the order."),
     user("enable_tidscan", Kind::Bool, "on", "Whether plans may find rows by `ctid`."),
+    superuser(user("event_triggers", Kind::Bool, "on", "Whether event triggers fire.")),
     user(
         "extra_float_digits",
         Kind::Integer { min: -15, max: 3, unit: Unit::None },

@@ -485,8 +485,8 @@ ALTER TABLE tuned ALTER a SET STATISTICS 1000;
 CREATE STATISTICS tuned_pairs (ndistinct, dependencies, mcv) ON a, lower(b) FROM tuned;
 ALTER STATISTICS tuned_pairs SET STATISTICS 50;
 
-~ Storage and compression of a column; REPLICA IDENTITY
-ALTER TABLE tuned ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4, REPLICA IDENTITY FULL;
+~ Storage and compression of a column
+ALTER TABLE tuned ALTER b SET STORAGE EXTERNAL, ALTER b SET COMPRESSION lz4;
 CREATE TABLE tuned_too (LIKE tuned INCLUDING STATISTICS INCLUDING STORAGE INCLUDING COMPRESSION);
 
 ~ The default tablespace, which is the only one
@@ -605,6 +605,16 @@ DO $$ DECLARE c refcursor; BEGIN OPEN c FOR EXPLAIN SELECT 1; END $$;
 = Triggers
 CREATE TRIGGER t BEFORE UPDATE OF id ON item FOR EACH ROW WHEN (new.id > 0) EXECUTE FUNCTION suppress_redundant_updates_trigger();
 ALTER TABLE item DISABLE TRIGGER ALL;
+
+= Event triggers
+CREATE FUNCTION on_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+CREATE EVENT TRIGGER e ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION on_ddl();
+DROP EVENT TRIGGER e;
+
+= Publications; REPLICA IDENTITY
+CREATE PUBLICATION p FOR TABLE item (id) WHERE (id > 0) WITH (publish = 'insert');
+ALTER TABLE item REPLICA IDENTITY FULL;
+DROP PUBLICATION p;
 
 = Enumerated types
 CREATE TYPE mood AS ENUM ('sad', 'happy');

@@ -75,6 +75,30 @@ fn a_schema_travels_between_servers_and_comes_back_the_same() {
     program.stop();
 }
 
+#[test]
+fn publications_subscriptions_and_event_triggers_are_shown_as_by_postgres() {
+    const SCHEMA: &str = "
+        SET client_min_messages = error;
+        CREATE SCHEMA s;
+        CREATE TABLE t (id int PRIMARY KEY, a int, b int);
+        CREATE PUBLICATION listed FOR TABLE t (id, b) WHERE (id > 1) WITH (publish = 'insert');
+        CREATE PUBLICATION by_schema FOR TABLES IN SCHEMA s;
+        CREATE PUBLICATION whole FOR ALL TABLES WITH (publish_via_partition_root);
+        COMMENT ON PUBLICATION whole IS 'everything';
+        CREATE SUBSCRIPTION sub CONNECTION 'host=h' PUBLICATION p, q WITH (connect = false, disable_on_error);
+        CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+        CREATE EVENT TRIGGER e ON sql_drop WHEN TAG IN ('drop table', 'drop view') EXECUTE FUNCTION f();
+        ALTER EVENT TRIGGER e ENABLE ALWAYS;";
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let (program, postgres) = (Program::start(&temporary.path().join("data")), Postgres::start());
+    let [found, expected] = [program.address, postgres.address].map(|address| {
+        load(address, "origin", SCHEMA);
+        dump(address, "origin") + &psql_text(address, &["-d", "origin"], "\\d t\n\\dRp+\n\\dRs+\n\\dy\n")
+    });
+    assert_same("the dump and the descriptions", &found, &expected);
+    program.stop();
+}
+
 /// The other forms of the tools.
 fn every_call(address: SocketAddr, directory: &Path) {
     let whole = dump(address, "origin");

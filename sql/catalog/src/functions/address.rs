@@ -1,12 +1,11 @@
-//! `pg_describe_object` and `pg_identify_object`: the object that a row of `pg_depend` refers to, in words.
+//! `pg_describe_object`: the object that a row of `pg_depend` refers to, in words.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::text::{quote_identifier, type_of_oid};
+use alluvium_types::text::type_of_oid;
 use alluvium_types::text_search::dictionary::Template;
-use alluvium_types::{Array, DataType, Datum};
 
 use crate::system::derived_oid;
 use crate::{Catalog, Oid, OperatorClass, Relation, class};
@@ -21,20 +20,20 @@ pub struct Address<'a> {
 }
 
 /// An object that exists.
-struct Found {
-    kind: &'static str,
-    schema: Option<Oid>,
+pub(super) struct Found {
+    pub kind: &'static str,
+    pub schema: Option<Oid>,
     /// Its name, where that and the schema identify it.
-    name: Option<String>,
+    pub name: Option<String>,
     /// Its name as the search path shows it.
-    shown: String,
+    pub shown: String,
     /// The relation that it is a part of.
-    within: Option<Relation>,
+    pub within: Option<Relation>,
 }
 
 impl Found {
     fn named(kind: &'static str, schema: Option<Oid>, name: &str) -> Self {
-        Self { kind, schema, name: Some(quote_identifier(name)), shown: name.to_owned(), within: None }
+        Self { kind, schema, name: Some(name.to_owned()), shown: name.to_owned(), within: None }
     }
 
     /// An object that has no name of its own within a schema.
@@ -48,7 +47,7 @@ impl Found {
 }
 
 impl Address<'_> {
-    fn find(&self, path: &[String]) -> Result<Option<Found>> {
+    pub(super) fn find(&self, path: &[String]) -> Result<Option<Found>> {
         let Self { catalog, oid, .. } = *self;
         let tables = || catalog.owners_of(oid).filter_map(move |owner| catalog.table(owner));
         let part_of_table = |kind, name: &dyn Fn(&crate::Table) -> Option<String>| {
@@ -57,7 +56,7 @@ impl Address<'_> {
         Ok(match self.class {
             class::RELATION if self.column != 0 => catalog.relation_by_oid(oid).and_then(|relation| {
                 let name = catalog.attribute_name(oid, usize::try_from(self.column - 1).ok()?)?;
-                Some(Found { name: Some(quote_identifier(relation.name())), ..Found::part("column", name, relation) })
+                Some(Found::part("column", name, relation))
             }),
             class::RELATION => catalog.relation_by_oid(oid).and_then(|relation| {
                 let named = Found::named(relation.kind_name(), Some(relation.schema()), relation.name());
@@ -168,6 +167,9 @@ impl Address<'_> {
                 Found { kind: "operator", schema, name: None, shown, within: None }
             }),
             class::SCHEMA => catalog.schema_name(oid).map(|name| Found::named("schema", None, name)),
+            class::EVENT_TRIGGER => {
+                catalog.event_trigger(oid).map(|found| Found::named("event trigger", None, &found.name))
+            }
             class::PUBLICATION => catalog.publication(oid).map(|found| Found::named("publication", None, &found.name)),
             class::SUBSCRIPTION => {
                 catalog.subscription(oid).map(|found| Found::named("subscription", None, &found.name))
@@ -208,30 +210,5 @@ impl Address<'_> {
             let name = self.catalog.relation_name(relation.oid(), path).unwrap_or_default();
             format!("{own} {} {} {name}", if found.kind == "column" { "of" } else { "on" }, relation.kind_name())
         }))
-    }
-
-    /// The four columns of `pg_identify_object`, as an array.
-    pub fn identity(&self) -> Result<Datum> {
-        let Some(found) = self.find(&[])? else { return Ok(Datum::Null) };
-        let (kind, identity) = match &found.within {
-            None if found.schema.is_none() && found.name.is_some() => {
-                (found.kind.to_owned(), quote_identifier(&found.shown))
-            }
-            None => (found.kind.to_owned(), found.shown),
-            Some(relation) => {
-                let (whole, own) =
-                    (self.catalog.qualified_name(relation.schema(), relation.name()), quote_identifier(&found.shown));
-                let kind = match found.kind {
-                    "column" | "constraint" => format!("{} {}", relation.kind_name(), found.kind),
-                    kind => kind.to_owned(),
-                };
-                (kind, if found.kind == "column" { format!("{whole}.{own}") } else { format!("{own} on {whole}") })
-            }
-        };
-        let schema = found.schema.filter(|_| !matches!(self.class, class::TRIGGER | class::POLICY | class::REWRITE));
-        let schema = schema.and_then(|schema| self.catalog.schema_name(schema)).map(quote_identifier);
-        let fields =
-            [Some(kind), schema, found.name, Some(identity)].map(|field| field.map_or(Datum::Null, Datum::text));
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::TEXT, fields.into()))))
     }
 }

@@ -221,7 +221,11 @@ pub fn call(
         }
         (F::PgDescribeObject | F::PgIdentifyObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
             let address = super::address::Address { catalog, eval: context, class: *class, oid: *oid, column: *column };
-            if function == F::PgDescribeObject { text(address.description(search_path)?) } else { address.identity() }
+            if function == F::PgDescribeObject {
+                text(address.description(search_path)?)
+            } else {
+                address.identity_columns()
+            }
         }
         (F::ToRegproc, [Datum::Text(name)]) => {
             Ok(catalog.only_function(name, search_path).map_or(Datum::Null, Datum::Oid))
@@ -269,6 +273,7 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_constraint" => Some(class::CONSTRAINT),
         "pg_publication" => Some(class::PUBLICATION),
         "pg_subscription" => Some(class::SUBSCRIPTION),
+        "pg_event_trigger" => Some(class::EVENT_TRIGGER),
         "pg_policy" => Some(class::POLICY),
         "pg_statistic_ext" => Some(class::STATISTICS),
         "pg_trigger" => Some(class::TRIGGER),

@@ -3,5 +3,6 @@
 pub mod address;
 pub(crate) mod administration;
 pub(crate) mod definition;
+pub mod identity;
 pub mod information_functions;
 pub(crate) mod privilege_functions;

@@ -47,6 +47,7 @@ pub enum ObjectKind {
     Function = 20,
     Operator = 21,
     Cast = 22,
+    EventTrigger = 23,
     TextSearch = 40,
     Collation = 45,
     Publication = 50,
@@ -57,7 +58,7 @@ pub enum ObjectKind {
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 19] = {
+    const ALL: [ObjectKind; 20] = {
         use ObjectKind::*;
         [
             Counters,
@@ -79,6 +80,7 @@ impl ObjectKind {
             Publication,
             PublicationMember,
             Subscription,
+            EventTrigger,
         ]
     };
 }
@@ -157,6 +159,7 @@ pub enum Object {
     Publication(crate::Publication),
     PublicationMember(crate::PublicationMember),
     Subscription(crate::Subscription),
+    EventTrigger(crate::EventTrigger),
 }
 
 impl Object {
@@ -181,6 +184,7 @@ impl Object {
             Object::Publication(object) => ObjectKey::new(ObjectKind::Publication, database, object.oid),
             Object::PublicationMember(object) => ObjectKey::new(ObjectKind::PublicationMember, database, object.oid),
             Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
+            Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
@@ -206,6 +210,7 @@ impl Object {
             Object::Publication(object) => serde_json::to_vec(object),
             Object::PublicationMember(object) => serde_json::to_vec(object),
             Object::Subscription(object) => serde_json::to_vec(object),
+            Object::EventTrigger(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
         };
         let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
@@ -264,6 +269,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Publication => Object::Publication(parse(key, body)?),
         ObjectKind::PublicationMember => Object::PublicationMember(parse(key, body)?),
         ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
+        ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }

@@ -1,5 +1,6 @@
-//! User-defined routines, operators and casts.
+//! User-defined routines, operators, casts and event triggers.
 
+pub(crate) mod event_trigger;
 pub(crate) mod function;
 pub(crate) mod operator;
 pub(crate) mod routine;

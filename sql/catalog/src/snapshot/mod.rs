@@ -28,9 +28,9 @@ use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
-    CustomType, Database, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Publication,
-    PublicationMember, Relation, Role, Schema, Sequence, Subscription, TEMPORARY_SCHEMA_PREFIX, Table, TableIndex,
-    TableStatistics, View, system,
+    CustomType, Database, EventTrigger, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
+    Publication, PublicationMember, Relation, Role, Schema, Sequence, Subscription, TEMPORARY_SCHEMA_PREFIX, Table,
+    TableIndex, TableStatistics, View, system,
 };
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
@@ -54,6 +54,7 @@ pub struct Catalog {
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
+    event_triggers: SharedMap<Oid, Arc<EventTrigger>>,
     pub(crate) routines: super::routines::routine::Routines,
     /// By object, catalog and sub-object.
     comments: SharedMap<(Oid, Oid, i32), Arc<str>>,
@@ -245,6 +246,7 @@ impl Catalog {
                 self.dependents.add(member.oid, [member.publication, member.object]);
                 self.publication_members.insert(member.oid, Arc::new(member));
             }
+            Object::EventTrigger(object) => _ = self.event_triggers.insert(object.oid, Arc::new(object)),
             Object::Function(function) => self.insert_function(function),
             Object::Operator(operator) => self.insert_operator(operator),
             Object::Cast(cast) => self.insert_cast(cast),
@@ -322,6 +324,7 @@ impl Catalog {
                     self.dependents.remove(oid, [member.publication, member.object]);
                 }
             }
+            ObjectKind::EventTrigger => _ = self.event_triggers.remove(&oid),
             ObjectKind::TextSearch => _ = self.text_search_objects.remove(&oid),
             ObjectKind::Extension => _ = self.extensions.remove(&oid),
             ObjectKind::Type => {
@@ -426,6 +429,8 @@ collections! {
     publication_member, publication_members: PublicationMember;
     /// The subscription of this OID, in any database.
     subscription, subscriptions: Subscription;
+    /// The event trigger of this OID.
+    event_trigger, event_triggers: EventTrigger;
 }
 
 /// Foreign keys.

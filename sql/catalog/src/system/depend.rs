@@ -168,6 +168,9 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for operator in context.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");
     }
+    for trigger in catalog.event_triggers() {
+        add((class::EVENT_TRIGGER, trigger.oid, 0), (class::FUNCTION, trigger.function, 0), "n");
+    }
     for member in context.publication_members() {
         let (own, of) = match member.is_schema {
             true => ((class::PUBLICATION_SCHEMA, member.oid, 0), class::SCHEMA),

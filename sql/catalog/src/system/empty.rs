@@ -20,10 +20,6 @@ system_views! { "pg_catalog"
     1418 pg_user_mapping = empty {
         oid: OID, umuser: OID, umserver: OID, umoptions: TEXT_ARRAY
     }
-    3466 pg_event_trigger = empty {
-        oid: OID, evtname: NAME, evtevent: NAME, evtowner: OID, evtfoid: OID, evtenabled: INTERNAL_CHAR,
-        evttags: TEXT_ARRAY
-    }
     2607 pg_conversion = empty {
         oid: OID, conname: NAME, connamespace: OID, conowner: OID, conforencoding: INT4, contoencoding: INT4,
         conproc: REGPROC, condefault: BOOL

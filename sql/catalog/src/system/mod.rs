@@ -32,8 +32,7 @@ use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
-pub use relations::SEQUENCE_COLUMNS;
-pub(super) use relations::derived_oid;
+pub use relations::{SEQUENCE_COLUMNS, derived_oid};
 pub use routines::{
     JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name, function_signature,
 };

@@ -90,7 +90,7 @@ const GIN: Oid = 2742;
 const PAGE_BYTES: f64 = 8192.0;
 
 /// OIDs of things that have none of their own here (defaults, rules), in a range that is never allocated.
-pub(crate) fn derived_oid(relation: Oid, sub: u32) -> Oid {
+pub fn derived_oid(relation: Oid, sub: u32) -> Oid {
     let mixed = (u64::from(relation) << 12 | u64::from(sub & 0xFFF)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     0x8000_0000 | (mixed >> 33) as u32
 }

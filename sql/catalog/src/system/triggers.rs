@@ -1,11 +1,11 @@
-//! `pg_trigger`, and the views of triggers in `information_schema`. Foreign keys have no internal triggers.
+//! `pg_trigger`, `pg_event_trigger`, and the views of triggers in `information_schema`. Foreign keys have no internal triggers.
 
 use alluvium_base::error::Result;
 use alluvium_types::Datum;
 
 use super::SystemContext;
 use super::listings::schema;
-use super::rows::{Rows, int2_vector, row, system_views};
+use super::rows::{Rows, int2_vector, row, system_views, text_array_or_null};
 use crate::{Deferral, Firing, Privilege, Relation, Trigger, TriggerEvent, TriggerTiming};
 
 system_views! { "pg_catalog"
@@ -14,6 +14,28 @@ system_views! { "pg_catalog"
         tgisinternal: BOOL, tgconstrrelid: OID, tgconstrindid: OID, tgconstraint: OID, tgdeferrable: BOOL,
         tginitdeferred: BOOL, tgnargs: INT2, tgattr: INT2_VECTOR, tgargs: BYTEA, tgqual: NODE_TREE,
         tgoldtable: NAME, tgnewtable: NAME
+    }
+    3466 pg_event_trigger = pg_event_trigger {
+        oid: OID, evtname: NAME, evtevent: NAME, evtowner: OID, evtfoid: OID, evtenabled: INTERNAL_CHAR,
+        evttags: TEXT_ARRAY
+    }
+}
+
+fn pg_event_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for trigger in context.catalog.event_triggers() {
+        row!(rows,
+            oid: trigger.oid, evtname: &trigger.name, evtevent: trigger.event.name(), evtowner: trigger.owner,
+            evtfoid: trigger.function, evtenabled: firing_letter(trigger.firing), evttags: text_array_or_null(&trigger.tags));
+    }
+    Ok(())
+}
+
+fn firing_letter(firing: Firing) -> &'static str {
+    match firing {
+        Firing::Origin => "O",
+        Firing::Replica => "R",
+        Firing::Always => "A",
+        Firing::Disabled => "D",
     }
 }
 
@@ -35,12 +57,7 @@ fn condition(context: &SystemContext<'_>, trigger: &Trigger) -> Result<Option<St
 fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for relation in context.triggered_relations() {
         for trigger in relation.triggers() {
-            let enabled = match trigger.firing {
-                Firing::Origin => "O",
-                Firing::Replica => "R",
-                Firing::Always => "A",
-                Firing::Disabled => "D",
-            };
+            let enabled = firing_letter(trigger.firing);
             let arguments: Vec<u8> = trigger.arguments.iter().flat_map(|text| text.bytes().chain([0])).collect();
             row!(rows,
                 oid: trigger.oid, tgrelid: relation.oid(), tgname: &trigger.name,

@@ -322,3 +322,14 @@ pub(crate) fn find_constraint(table: &Table, name: &str) -> Option<FoundConstrai
     }
     table.checks.iter().position(|check| check.name == name).map(FoundConstraint::Check)
 }
+
+/// The OID of a table's constraint. NOT NULL and NOT ENFORCED constraints have none.
+pub(crate) fn constraint_oid(table: &Table, name: &str) -> Option<Oid> {
+    match find_constraint(table, name) {
+        Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),
+        Some(FoundConstraint::Unique(oid)) => table.index(oid).map(|index| index.constraint_oid),
+        Some(FoundConstraint::Check(at)) => Some(table.checks[at].oid),
+        Some(FoundConstraint::ForeignKey(at)) => Some(table.foreign_keys[at].oid),
+        None => table.constraint_trigger(name).map(|constraint| constraint.oid),
+    }
+}

@@ -52,8 +52,8 @@ fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elemen
         ranked.push((rank, element));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut inner = DdlTransaction::new(&context, work.step)?;
-    ranked.into_iter().try_for_each(|(_, element)| crate::dispatch(element, &mut inner).map(drop))?;
+    let mut inner = DdlTransaction { journal: work.journal, ..DdlTransaction::new(&context, work.step)? };
+    ranked.into_iter().try_for_each(|(_, element)| crate::dispatch_and_collect(element, &mut inner).map(drop))?;
     work.refresh()
 }
 

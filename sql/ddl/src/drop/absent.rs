@@ -8,7 +8,7 @@ use crate::transaction::{DdlTransaction, qualified};
 /// DROP of any other kind, or without IF EXISTS, is 0A000.
 pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {
     use ObjectKind::*;
-    let kinds = [EventTrigger, ForeignDataWrapper, ForeignTable, Rule, Server];
+    let kinds = [ForeignDataWrapper, ForeignTable, Rule, Server];
     if !statement.if_exists || !kinds.contains(&statement.kind) {
         return Err(SqlError::unsupported(format!("DROP {}", statement.kind.sql())));
     }

@@ -12,7 +12,9 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::functions::address::Address;
 use alluvium_catalog::persistence::object::{Object, ObjectKind, comment_key};
 use alluvium_catalog::stored::Dependency;
-use alluvium_catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Publication, Relation, Table, class};
+use alluvium_catalog::{
+    Column, CustomType, CustomTypeKind, Dependent, EventTrigger, Oid, Publication, Relation, Table, class,
+};
 use alluvium_syntax::ast::{DropObjects, ObjectKind as Kind};
 use alluvium_types::DataType;
 use alluvium_types::text_search::dictionary::Template;
@@ -62,6 +64,10 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Collation => name().and_then(|name| super::types::collation::find_root(work, &name, if_exists))?,
             Kind::Statistics => {
                 name().and_then(|name| super::maintenance::statistics::find_root(work, &name, if_exists))?
+            }
+            Kind::EventTrigger => {
+                let found = work.find_standalone::<EventTrigger>(&super::name_of(object)?.name, if_exists)?;
+                found.map(|found| Target::EventTrigger(found.oid))
             }
             Kind::Publication => {
                 let found = work.find_standalone::<Publication>(&super::name_of(object)?.name, if_exists)?;
@@ -259,6 +265,10 @@ impl DdlTransaction<'_> {
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
         let targets = self.closure(roots)?;
         self.report(&targets, cascade)?;
+        self.note_drop(
+            targets.iter().filter(|(_, reason)| *reason == Reason::Named).map(|(target, _)| *target),
+            targets.iter().filter(|(_, reason)| matches!(reason, Reason::Dependent(_))).map(|(target, _)| *target),
+        );
         let whole = |table: Oid| {
             targets
                 .iter()
@@ -373,7 +383,11 @@ impl DdlTransaction<'_> {
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
-            Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => found.extend(users(oid)),
+            Target::Function(oid) => {
+                found.extend(users(oid));
+                found.extend(self.event_trigger_targets(|own| own.function == oid).into_iter().map(|own| (own, false)));
+            }
+            Target::Operator(oid) | Target::Cast(oid) => found.extend(users(oid)),
             Target::View(oid) | Target::Sequence(oid) | Target::Collation(oid) => found.extend(users(oid)),
             Target::Type(oid) => {
                 if let Some(types) = catalog.range_types(oid) {
@@ -407,6 +421,7 @@ impl DdlTransaction<'_> {
             | Target::ForeignKey(..)
             | Target::Check(..)
             | Target::Policy(..)
+            | Target::EventTrigger(_)
             | Target::Publication(_)
             | Target::PublicationMember(..)
             | Target::Statistics(..)
@@ -542,6 +557,7 @@ impl DdlTransaction<'_> {
                 let kind = self.catalog.relation_by_oid(oid).map_or("relation", |relation| relation.kind_name());
                 format!("{kind} {}", self.shown_name(oid))
             }
+            Target::EventTrigger(oid) => self.describe_address(class::EVENT_TRIGGER, oid),
             Target::Publication(oid) => self.describe_address(class::PUBLICATION, oid),
             Target::PublicationMember(_, oid) => self.describe_address(class::PUBLICATION_TABLE, oid),
             Target::Collation(oid) => self.describe_collation(oid),
@@ -667,6 +683,7 @@ impl DdlTransaction<'_> {
                 self.remove_index(&mut table, index)?;
                 self.put_table(table)
             }
+            Target::EventTrigger(oid) => self.drop_event_trigger(oid),
             Target::Publication(oid) => self.drop_publication(oid),
             Target::PublicationMember(_, oid) => self.delete(ObjectKind::PublicationMember, oid),
             Target::Collation(oid) => self.drop_collation(oid),

@@ -17,6 +17,7 @@ pub(crate) enum Target {
     Operator(Oid),
     Cast(Oid),
     Collation(Oid),
+    EventTrigger(Oid),
     Publication(Oid),
     /// A table's place in a publication, by table and member.
     PublicationMember(Oid, Oid),
@@ -61,7 +62,7 @@ impl Target {
             Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
             Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
             Target::TextSearch(oid) | Target::Collation(oid) => oid,
-            Target::Publication(oid) | Target::PublicationMember(_, oid) => oid,
+            Target::EventTrigger(oid) | Target::Publication(oid) | Target::PublicationMember(_, oid) => oid,
             Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
             Target::ForeignKey(_, oid)
             | Target::Policy(_, oid)

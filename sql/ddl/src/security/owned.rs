@@ -92,6 +92,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
     targets.extend(work.statistics_targets(|object| owned(object.owner)));
     targets.extend(work.catalog.publications().filter(|it| owned(it.owner)).map(|it| Target::Publication(it.oid)));
+    targets.extend(work.event_trigger_targets(|trigger| owned(trigger.owner)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
     work.drop_targets(targets, statement.cascade)?;
@@ -283,6 +284,8 @@ impl DdlTransaction<'_> {
                 let name = catalog.text_search_name(object, self.context.search_path);
                 found.push(format!("owner of {} {name}", object.kind().noun()));
             }
+            let triggers = catalog.event_triggers().filter(|it| it.owner == role);
+            found.extend(triggers.map(|it| format!("owner of event trigger {}", it.name)));
             let publications = catalog.publications().filter(|it| it.owner == role);
             found.extend(publications.map(|it| format!("owner of publication {}", it.name)));
             let subscriptions = catalog.subscriptions().filter(|it| it.owner == role && it.database == database.oid);

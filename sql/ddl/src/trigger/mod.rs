@@ -1,6 +1,7 @@
 //! ALTER and DROP TRIGGER, ENABLE and DISABLE TRIGGER, and the triggers of TRUNCATE.
 
 mod create;
+pub(crate) mod event;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
@@ -45,12 +46,7 @@ pub(super) fn set_firing(
     which: &TriggerSelection,
 ) -> Result<()> {
     let old = work.lock_table(relation, TableLockMode::ShareRowExclusive)?;
-    let firing = match mode {
-        FiringMode::Origin => Firing::Origin,
-        FiringMode::Replica => Firing::Replica,
-        FiringMode::Always => Firing::Always,
-        FiringMode::Disabled => Firing::Disabled,
-    };
+    let firing = firing(mode);
     let only = match which {
         TriggerSelection::Named(name) => Some(find(&Relation::Table(old.clone()), &name.name)?.oid),
         TriggerSelection::All | TriggerSelection::User => None,
@@ -223,5 +219,14 @@ impl DdlTransaction<'_> {
             }
         }
         Ok(())
+    }
+}
+
+fn firing(mode: FiringMode) -> Firing {
+    match mode {
+        FiringMode::Origin => Firing::Origin,
+        FiringMode::Replica => Firing::Replica,
+        FiringMode::Always => Firing::Always,
+        FiringMode::Disabled => Firing::Disabled,
     }
 }

@@ -50,6 +50,10 @@ fn is_trigger(function: &Function) -> bool {
 /// The parsed body of this version of a routine.
 fn program_of(function: &Function) -> Result<Arc<Program>> {
     function.compiled.get_or_compute(|| {
+        if function.result.base == BaseType::EventTrigger && !function.parameters.is_empty() {
+            let message = "event trigger functions cannot have declared arguments";
+            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+        }
         if is_trigger(function) && !function.parameters.is_empty() {
             let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
             let message = "trigger functions cannot have declared arguments";
@@ -58,7 +62,7 @@ fn program_of(function: &Function) -> Result<Arc<Program>> {
         let (kind, result) = match function.result.base {
             _ if function.kind == alluvium_catalog::RoutineKind::Procedure => (RoutineKind::Procedure, function.result),
             BaseType::Trigger => (RoutineKind::Trigger, DataType::RECORD),
-            BaseType::EventTrigger => (RoutineKind::Function, DataType::VOID),
+            BaseType::EventTrigger => (RoutineKind::EventTrigger, DataType::VOID),
             _ => (RoutineKind::Function, function.result),
         };
         let parameter = |declared: &alluvium_catalog::Parameter| Parameter {
@@ -86,11 +90,32 @@ impl Runner {
         let returned = self.context.in_routine(&function, || {
             let mut nested = Nested::new(self.clone(), call.eval, snapshot);
             let instance = nested.instance(&function, &[], DataType::row_of(call.table.oid), None)?;
-            let call = Call { arguments: &[], row_type: chooses_row.then_some(call.row_type), trigger: Some(call) };
+            let call = Call {
+                arguments: &[],
+                row_type: chooses_row.then_some(call.row_type),
+                trigger: Some(call),
+                event: None,
+            };
             instance
                 .call(&mut nested, call, &mut |_| Err(SqlError::unsupported("a trigger function that returns a set")))
         })?;
         Ok(if let Datum::Record(record) = returned { Some(Arc::unwrap_or_clone(record).values) } else { None })
+    }
+
+    /// Calls the function of an event trigger with TG_EVENT and TG_TAG.
+    pub(crate) fn call_event_trigger_function(&self, function: &Function, event: [&str; 2]) -> Result<()> {
+        let snapshot = match function.volatility {
+            Volatility::Volatile => Snapshot::PerStatement,
+            _ => Snapshot::Caller(None),
+        };
+        let (eval, call) = (self.context.eval_context(), Call { event: Some(event), ..Call::default() });
+        self.context.in_routine(function, || {
+            let mut nested = Nested::new(self.clone(), &eval, snapshot);
+            let instance = nested.instance(function, &[], DataType::VOID, None)?;
+            instance
+                .call(&mut nested, call, &mut |_| Err(SqlError::unsupported("a trigger function that returns a set")))
+                .map(drop)
+        })
     }
 }
 
@@ -146,7 +171,7 @@ impl Nested<'_> {
             .add_context(format!("compilation of PL/pgSQL function \"{}\" near line 1", function.name)));
         }
         let instance = self.instance(function, &call.parameters, call.result, call.collation)?;
-        instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), trigger: None }, emit)
+        instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), ..Call::default() }, emit)
     }
 
     /// Checks the syntax of a body and the types of its variables. Polymorphic types stand for integers.

@@ -160,10 +160,8 @@ impl Nested<'_> {
         }
         let Parameters { values, types, variables } = parameters;
         let variables = variables.map(|variables| VariableValues { variables, types, values, source: &parsed.source });
-        let tag = self
-            .runner
-            .with_ddl(|context| alluvium_ddl::execute_with(statement, &parsed.source, variables, context))?;
-        Ok(NestedRows::done(row_count(&tag.0)))
+        let tag = self.runner.execute_ddl(statement, &parsed.source, variables)?;
+        Ok(NestedRows::done(row_count(&tag)))
     }
 
     /// Runs a statement that needs the session's prepared statements or its transaction block.

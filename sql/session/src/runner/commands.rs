@@ -19,14 +19,7 @@ impl Runner {
     /// Runs one of these statements, and returns its command tag.
     pub fn run_command(&self, parsed: &ParsedStatement) -> Result<String> {
         let tag = match &parsed.ast {
-            Statement::Ddl(statement) => {
-                let suspension = &self.context.interrupt.suspension;
-                let may_suspend = suspension.spend();
-                return self.with_ddl(|context| {
-                    suspension.allow(u32::from(may_suspend));
-                    alluvium_ddl::execute_with(statement, &parsed.source, None, context).map(|tag| tag.0)
-                });
-            }
+            Statement::Ddl(statement) => return self.execute_ddl(statement, &parsed.source, None),
             Statement::Lock(lock) => self.lock_tables(lock).map(|()| "LOCK TABLE")?,
             Statement::SetConstraints { names, deferred } => {
                 self.set_constraints(names, *deferred).map(|()| "SET CONSTRAINTS")?

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::SessionContext;
 use crate::cursors::open_cursors::HiddenCursors;
-use crate::triggers::RunningTrigger;
+use crate::triggers::{RunningEvent, RunningTrigger};
 
 /// The role that a frame runs as.
 #[derive(Clone)]
@@ -36,6 +36,8 @@ pub(crate) enum FrameKind {
     Routine(Option<FrameRole>),
     /// A trigger or a referential action.
     Trigger(RunningTrigger),
+    /// The event triggers of one event.
+    EventTrigger(RunningEvent),
     /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
     Restricted {
         /// The role that has defined the expressions.
@@ -57,6 +59,7 @@ struct FrameState {
     trigger_depth: usize,
     /// The position of the trigger whose transition tables can be named.
     transition: Option<usize>,
+    event: Option<RunningEvent>,
 }
 
 struct Frame {
@@ -103,6 +106,11 @@ impl Frames {
     /// The value of `pg_trigger_depth()`.
     pub fn trigger_depth(&self) -> usize {
         self.read(|state| state.trigger_depth)
+    }
+
+    /// The innermost event whose triggers are running.
+    pub fn event(&self) -> Option<RunningEvent> {
+        self.read(|state| state.event.clone())
     }
 
     /// Reads the trigger whose transition tables statements can name now.
@@ -190,6 +198,10 @@ impl SessionContext {
                 state.trigger_depth += 1;
                 state.transition = running.has_transition_tables().then_some(position);
                 trigger = Some(running);
+                None
+            }
+            FrameKind::EventTrigger(running) => {
+                state.event = Some(running);
                 None
             }
             FrameKind::Restricted { owner, is_confined } => {

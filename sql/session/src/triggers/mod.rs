@@ -2,6 +2,7 @@
 
 mod builtin;
 mod deferred;
+mod event;
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use alluvium_types::Row;
 use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::system::information::TransitionTable;
 pub(crate) use deferred::{DeferredTriggers, TriggerMark};
+pub(crate) use event::RunningEvent;
 
 use crate::SessionContext;
 use crate::runner::Runner;

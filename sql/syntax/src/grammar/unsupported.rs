@@ -9,7 +9,6 @@ use crate::token::Tk;
 
 /// The commands, each before any other that its name begins with.
 const COMMANDS: &[&str] = &[
-    "ALTER EVENT TRIGGER",
     "ALTER FOREIGN DATA WRAPPER",
     "ALTER OPERATOR FAMILY",
     "ALTER SERVER",
@@ -18,7 +17,6 @@ const COMMANDS: &[&str] = &[
     "ALTER USER MAPPING",
     "CREATE ACCESS METHOD",
     "CREATE CONVERSION",
-    "CREATE EVENT TRIGGER",
     "CREATE FOREIGN DATA WRAPPER",
     "CREATE FOREIGN TABLE",
     "CREATE LANGUAGE",

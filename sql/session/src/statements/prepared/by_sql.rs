@@ -66,7 +66,8 @@ impl Runner {
         let names = Variables::of_arguments("", &vec![None; values.len()]);
         let given = VariableValues { variables: &names, types: &prepared.parameters, values, source };
         let statement = Ddl::CreateTableAs(create);
-        Ok(self.with_ddl(|context| alluvium_ddl::execute_with(&statement, "", Some(given), context))?.0)
+        self.context.interrupt.suspension.forbid();
+        self.execute_ddl(&statement, "", Some(given))
     }
 
     /// The values that an EXECUTE gives to the parameters of its statement.

@@ -31,6 +31,7 @@ mod alter_table;
 mod constraint;
 mod data_type;
 mod database;
+mod event_trigger;
 mod maintenance;
 mod object;
 mod replication;
@@ -43,6 +44,7 @@ pub use alter_table::*;
 pub use constraint::*;
 pub use data_type::*;
 pub use database::*;
+pub use event_trigger::*;
 pub use maintenance::*;
 pub use object::*;
 pub use replication::*;
@@ -111,6 +113,8 @@ pub enum Ddl {
     AlterPublication(AlterPublication),
     CreateSubscription(CreateSubscription),
     AlterSubscription(AlterSubscription),
+    CreateEventTrigger(CreateEventTrigger),
+    AlterEventTrigger(AlterEventTrigger),
     Cluster(Cluster),
 }
 
@@ -172,6 +176,8 @@ impl Ddl {
             Self::AlterPublication(_) => "ALTER PUBLICATION",
             Self::CreateSubscription(_) => "CREATE SUBSCRIPTION",
             Self::AlterSubscription(_) => "ALTER SUBSCRIPTION",
+            Self::CreateEventTrigger(_) => "CREATE EVENT TRIGGER",
+            Self::AlterEventTrigger(_) => "ALTER EVENT TRIGGER",
             Self::Cluster(_) => "CLUSTER",
         };
         fixed.to_owned()

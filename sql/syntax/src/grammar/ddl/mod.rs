@@ -4,6 +4,7 @@ mod alter_table;
 mod constraint;
 mod data_type;
 mod database;
+mod event_trigger;
 mod grant;
 mod maintenance;
 mod object;
@@ -67,6 +68,7 @@ impl Parser<'_> {
             Some(Kw::Statistics) => Self::create_statistics,
             Some(Kw::Publication) => Self::create_publication,
             Some(Kw::Subscription) => Self::create_subscription,
+            Some(Kw::Event) => Self::create_event_trigger,
             Some(Kw::Text) if self.at_text_search() => Self::create_text_search,
             _ if self.at_create_relation() => Self::create_relation,
             _ => return Ok(None),
@@ -120,6 +122,7 @@ impl Parser<'_> {
             ObjectKind::Statistics => Self::alter_statistics,
             ObjectKind::Publication => Self::alter_publication,
             ObjectKind::Subscription => Self::alter_subscription,
+            ObjectKind::EventTrigger => Self::alter_event_trigger,
             ObjectKind::Schema | ObjectKind::Collation => Self::alter_object,
             _ if self.ends_in_object_action(kind) => Self::alter_object,
             ObjectKind::Operator => Self::alter_operator,

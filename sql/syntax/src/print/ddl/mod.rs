@@ -4,6 +4,7 @@ mod alter_table;
 mod constraint;
 mod data_type;
 mod database;
+mod event_trigger;
 mod maintenance;
 mod object;
 mod replication;
@@ -67,6 +68,8 @@ impl Print for Ddl {
             Self::AlterPublication(statement) => statement.print(out),
             Self::CreateSubscription(statement) => statement.print(out),
             Self::AlterSubscription(statement) => statement.print(out),
+            Self::CreateEventTrigger(statement) => statement.print(out),
+            Self::AlterEventTrigger(statement) => statement.print(out),
             Self::Cluster(statement) => statement.print(out),
         }
     }

@@ -89,6 +89,14 @@ pub trait SystemInformation: Send + Sync {
     fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows> {
         Err(SqlError::unsupported("reading a transition table without a session"))
     }
+    /// The rows of `pg_event_trigger_ddl_commands`.
+    fn ddl_commands(&self, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
+        Err(SqlError::unsupported("an event trigger without a session"))
+    }
+    /// The rows of `pg_event_trigger_dropped_objects`.
+    fn dropped_objects(&self) -> Result<Vec<crate::Row>> {
+        Err(SqlError::unsupported("an event trigger without a session"))
+    }
     /// The rows of `pg_get_publication_tables`.
     fn publication_tables(&self, name: &str, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
         Err(SqlError::unsupported("reading a publication without a session"))

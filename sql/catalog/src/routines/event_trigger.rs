@@ -1,0 +1,59 @@
+//! Event triggers: functions that run before and after the DDL statements of a database.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Catalog, Firing, Oid};
+
+/// A row of `pg_event_trigger`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EventTrigger {
+    pub oid: Oid,
+    pub name: String,
+    pub owner: Oid,
+    pub event: DdlEvent,
+    pub function: Oid,
+    pub firing: Firing,
+    /// The command tags that it fires for, in upper case. Empty: all.
+    pub tags: Vec<String>,
+}
+
+/// The moment at which an event trigger fires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DdlEvent {
+    Start,
+    /// Before `End`, if the statement has dropped anything.
+    Drop,
+    End,
+}
+
+impl DdlEvent {
+    /// All events, in the order of firing.
+    pub const ALL: [Self; 3] = [Self::Start, Self::Drop, Self::End];
+
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Start => "ddl_command_start",
+            Self::Drop => "sql_drop",
+            Self::End => "ddl_command_end",
+        }
+    }
+}
+
+impl Catalog {
+    /// An event trigger by name.
+    pub fn event_trigger_by_name(&self, name: &str) -> Option<&Arc<EventTrigger>> {
+        self.event_triggers().find(|found| found.name == name)
+    }
+
+    /// The triggers that an event of a command fires, by name. `in_replica`: `session_replication_role` is `replica`.
+    pub fn event_triggers_for(&self, event: DdlEvent, tag: &str, in_replica: bool) -> Vec<&Arc<EventTrigger>> {
+        let enabled = self.event_triggers().filter(|found| found.event == event && found.firing.fires(in_replica));
+        let mut fired: Vec<_> =
+            enabled.filter(|found| found.tags.is_empty() || found.tags.iter().any(|own| own == tag)).collect();
+        fired.sort_by(|left, right| left.name.cmp(&right.name));
+        fired
+    }
+}

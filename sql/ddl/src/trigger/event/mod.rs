@@ -1,0 +1,73 @@
+//! CREATE and ALTER EVENT TRIGGER, and the effects of a statement that such triggers can read. The session fires them.
+
+pub(crate) mod commands;
+pub(crate) mod journal;
+mod parts;
+pub(crate) mod tags;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::{DdlEvent, EventTrigger, Firing, Oid, class};
+use alluvium_syntax::ast::{self, AlterEventTrigger, CreateEventTrigger, FunctionName, RoutineSignature};
+use alluvium_types::BaseType;
+
+use crate::drop::Target;
+use crate::transaction::DdlTransaction;
+
+/// CREATE EVENT TRIGGER.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateEventTrigger) -> Result<()> {
+    let name = statement.name.name.clone();
+    work.require_superuser_or(|_| false, &format!("permission denied to create event trigger \"{name}\""))
+        .map_err(|error| error.with_hint("Must be superuser to create an event trigger."))?;
+    let (event, tags) = (event(&statement.event.name)?, tags::of_filters(&statement.filters)?);
+    work.claim_standalone_name::<EventTrigger>(&name)?;
+    let function = lock_function(work, &statement.function)?;
+    let (oid, owner) = (work.allocate_oid()?, work.context.role);
+    work.put(Object::EventTrigger(EventTrigger { oid, name, owner, event, function, firing: Firing::Origin, tags }))
+}
+
+/// ALTER EVENT TRIGGER … ENABLE and DISABLE.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterEventTrigger) -> Result<()> {
+    let trigger: EventTrigger = work.lock_standalone(&statement.name.name)?;
+    work.put(Object::EventTrigger(EventTrigger { firing: super::firing(statement.mode), ..trigger }))
+}
+
+fn event(name: &str) -> Result<DdlEvent> {
+    DdlEvent::ALL.into_iter().find(|event| event.name() == name).ok_or_else(|| match name {
+        "table_rewrite" | "login" => SqlError::unsupported(format!("the event {name}")),
+        _ => SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized event name \"{name}\"")),
+    })
+}
+
+fn lock_function(work: &mut DdlTransaction<'_>, name: &FunctionName) -> Result<Oid> {
+    let signature = RoutineSignature { name: name.clone(), parameters: Some(Vec::new()), ordered: Vec::new() };
+    let found = work.lock_function(ast::ObjectKind::Function, &signature, TableLockMode::AccessShare, |_, _| Ok(()))?;
+    if found.result.base != BaseType::EventTrigger {
+        let message = format!("function {} must return type event_trigger", name.0.dotted());
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    if work.is_temporary(found.schema) {
+        return Err(SqlError::unsupported("an event trigger with a temporary function"));
+    }
+    Ok(found.oid)
+}
+
+impl DdlTransaction<'_> {
+    /// The event triggers that meet a condition.
+    pub(crate) fn event_trigger_targets(&self, wanted: impl Fn(&EventTrigger) -> bool) -> Vec<Target> {
+        self.catalog
+            .event_triggers()
+            .filter(|found| wanted(found))
+            .map(|found| Target::EventTrigger(found.oid))
+            .collect()
+    }
+
+    /// Locks and drops an event trigger.
+    pub(crate) fn drop_event_trigger(&mut self, oid: Oid) -> Result<()> {
+        self.lock(oid, TableLockMode::AccessExclusive)?;
+        self.refresh()?;
+        self.delete_comments(class::EVENT_TRIGGER, oid)?;
+        self.delete(ObjectKind::EventTrigger, oid)
+    }
+}

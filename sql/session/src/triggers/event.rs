@@ -1,0 +1,94 @@
+//! DDL with the event triggers that it fires.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::DdlEvent;
+use alluvium_ddl::DdlEffects;
+use alluvium_planner::binder::VariableValues;
+use alluvium_syntax::ast::Ddl;
+use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
+
+use crate::SessionContext;
+use crate::runner::Runner;
+use crate::security::frames::FrameKind;
+
+/// An event whose triggers are running.
+#[derive(Clone)]
+pub(crate) struct RunningEvent {
+    event: DdlEvent,
+    effects: Arc<DdlEffects>,
+}
+
+impl Runner {
+    /// Runs a DDL statement and its event triggers, and returns its command tag. See [`alluvium_ddl::execute_with`] for the arguments.
+    pub(crate) fn execute_ddl(
+        &self,
+        statement: &Ddl,
+        source: &str,
+        variables: Option<VariableValues<'_>>,
+    ) -> Result<String> {
+        let suspension = &self.context.interrupt.suspension;
+        let may_suspend = suspension.spend();
+        suspension.forbid();
+        if !self.may_fire_event_triggers(statement)? {
+            return self.with_ddl(|context| {
+                suspension.allow(u32::from(may_suspend));
+                alluvium_ddl::execute_with(statement, source, variables, context).map(|tag| tag.0)
+            });
+        }
+        let command = statement.tag();
+        self.fire_event_triggers(DdlEvent::Start, &command, Arc::default())?;
+        let (tag, effects) =
+            self.with_ddl(|context| alluvium_ddl::execute_journaled(statement, source, variables, context))?;
+        let effects = Arc::new(effects);
+        if !effects.dropped.is_empty() {
+            self.fire_event_triggers(DdlEvent::Drop, &command, effects.clone())?;
+        }
+        self.fire_event_triggers(DdlEvent::End, &command, effects)?;
+        Ok(tag.0)
+    }
+
+    /// A read-only transaction fires none: it refuses the statement or, on a replica, changes only temporary objects.
+    fn may_fire_event_triggers(&self, statement: &Ddl) -> Result<bool> {
+        if self.transaction.options().read_only || self.context.catalog()?.event_triggers().next().is_none() {
+            return Ok(false);
+        }
+        Ok(alluvium_ddl::fires_event_triggers(statement)
+            && self.context.settings.lock().show("event_triggers")? == "on")
+    }
+
+    fn fire_event_triggers(&self, event: DdlEvent, tag: &str, effects: Arc<DdlEffects>) -> Result<()> {
+        let in_replica = self.context.settings.lock().typed().is_replica_session;
+        let catalog = self.context.catalog()?;
+        let _frame = self.context.enter(FrameKind::EventTrigger(RunningEvent { event, effects }));
+        for trigger in catalog.event_triggers_for(event, tag, in_replica) {
+            let function = catalog.function(trigger.function);
+            let function =
+                function.ok_or_else(|| SqlError::internal("the function of an event trigger does not exist"))?;
+            self.call_event_trigger_function(function, [event.name(), tag])?;
+        }
+        Ok(())
+    }
+}
+
+impl SessionContext {
+    /// The rows of `pg_event_trigger_ddl_commands`.
+    pub(crate) fn commands_of_event(&self, eval: &EvalContext) -> Result<Vec<Row>> {
+        let running = self.frames.event().ok_or_else(|| misplaced("pg_event_trigger_ddl_commands", "an"))?;
+        running.effects.commands(&*self.catalog()?, eval)
+    }
+
+    /// The rows of `pg_event_trigger_dropped_objects`.
+    pub(crate) fn drops_of_event(&self) -> Result<Vec<Row>> {
+        let running = self.frames.event().filter(|running| running.event == DdlEvent::Drop);
+        let running = running.ok_or_else(|| misplaced("pg_event_trigger_dropped_objects", "a sql_drop"))?;
+        Ok(running.effects.dropped.clone())
+    }
+}
+
+fn misplaced(function: &str, which: &str) -> SqlError {
+    let message = format!("{function}() can only be called in {which} event trigger function");
+    SqlError::new(SqlState::EVENT_TRIGGER_PROTOCOL_VIOLATED, message)
+}
