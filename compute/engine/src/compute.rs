@@ -9,8 +9,8 @@ use alluvium_base::catalog_history::CatalogDelta;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
-    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Suspension,
-    Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, ChangeFeed, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store,
+    Suspension, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
@@ -29,6 +29,7 @@ use crate::cache::earlier_changes::EarlierChanges;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::config::ComputeConfig;
 use crate::engine::Engine;
+use crate::feed::Feed;
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
 use crate::log::contact::{Asking, Contact, Doubt};
 use crate::log::positions::Positions;
@@ -132,6 +133,7 @@ fn assemble_around(
         reservations: Arc::default(),
         suspensions: Default::default(),
         commit_gate: Default::default(),
+        writer_gate: Default::default(),
         backpressure: Backpressure::default(),
         locks: LockTable::shared(),
         moved_rows: MovedRows::default(),
@@ -453,6 +455,14 @@ impl Store for Compute {
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         // A replica applies changes of pages, not of keys.
         (!self.is_replica()).then_some(self)
+    }
+
+    fn change_feed(&self) -> Result<Arc<dyn ChangeFeed>> {
+        Ok(Arc::new(Feed(self.engine.clone())))
+    }
+
+    fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+        self.engine.writer_gate.while_closed(tables, lock)
     }
 
     fn written_rows(&self, tree: TreeId) -> u64 {

@@ -14,7 +14,7 @@ use crate::blocking::block_on;
 use crate::cache::PageCache;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::lock::{CommitGate, LockTable, OwnerId};
+use crate::lock::{CommitGate, LockTable, OwnerId, WriterGate};
 use crate::log::contact::Contact;
 use crate::log::positions::Positions;
 use crate::log::shipper::Shipper;
@@ -40,6 +40,7 @@ pub(crate) struct Engine {
     pub(crate) reservations: Arc<ReservationTable>,
     pub(crate) suspensions: Suspensions,
     pub(crate) commit_gate: CommitGate,
+    pub(crate) writer_gate: WriterGate,
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: Arc<LockTable>,
     pub(crate) moved_rows: MovedRows,

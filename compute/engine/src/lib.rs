@@ -28,6 +28,8 @@
 //!   `Statement::note_read_of_copy`.
 //! - A row lock is identified by its tree and a 64-bit hash of the key. A collision causes an unnecessary wait, never a
 //!   wrong result. A large transaction keeps its row locks on disk (`compute/engine/src/lock/spill.rs`).
+//! - The changes that a transaction has captured are appended to the change feed in the batch of its commit
+//!   (`compute/engine/src/feed/mod.rs`).
 //! - Only a cycle of waits for holders is a deadlock. A cycle through a queue is resolved by granting a request out of
 //!   turn.
 //! - A replica notes a page's last change before the page can be read, so an older fetched version never counts as
@@ -42,6 +44,7 @@ mod cache;
 mod compute;
 mod config;
 mod engine;
+mod feed;
 mod lock;
 mod log;
 mod metrics;

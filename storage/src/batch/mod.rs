@@ -5,7 +5,8 @@
 //!   4  crc      u32   over the part's start LSN (u64) and everything after this field
 //!   8  version  u8    1
 //!   9  flags    u8    bit 0: an earlier part exists · bit 1: a later part follows · bit 3: the catalog changes ·
-//!                     bit 4: only its statistics do · bit 5: the keys of its changed rows precede the records
+//!                     bit 4: only its statistics do · bit 5: the keys of its changed rows precede the records ·
+//!                     bit 6: the part has padding in the place of records
 //!  10  records  u32   in this part
 //!  14  time     u64   commit time, microseconds since 1970 UTC; the same in all parts
 //!  22  records, each as in module `record`
@@ -55,7 +56,10 @@ const FLAG_CATALOG: u8 = 8;
 const FLAG_STATISTICS_ONLY: u8 = 16;
 /// Only in the first part: its header is followed by [`CatalogKeys`].
 const FLAG_CATALOG_KEYS: u8 = 32;
-const KNOWN_FLAGS: u8 = FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_CATALOG_KEYS;
+/// The part has no records, and readers drop its bytes.
+const FLAG_PADDING: u8 = 64;
+const KNOWN_FLAGS: u8 =
+    FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_CATALOG_KEYS | FLAG_PADDING;
 
 /// The extent of a commit's changes to the SQL catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +151,16 @@ impl BatchEncoder {
         self.catalog_flags |= FLAG_CATALOG_KEYS;
     }
 
+    /// Makes the open batch at least so long, in order to use up LSNs. No record may follow.
+    pub fn pad(&mut self, bytes: usize) {
+        while self.open_bytes() < bytes {
+            self.buffer.reserve(bytes - self.open_bytes() + HEADER_BYTES);
+            self.open_part();
+            let padding = bytes.saturating_sub(self.open_bytes()).min(self.part_limit_bytes - HEADER_BYTES);
+            self.buffer.resize(self.buffer.len() + padding, 0);
+        }
+    }
+
     /// True when the open batch has no record yet.
     pub fn is_empty_batch(&self) -> bool {
         self.open.iter().all(|&(_, records)| records == 0)
@@ -167,12 +181,13 @@ impl BatchEncoder {
             let end = next.unwrap_or(self.buffer.len());
             let continues = if number > 0 { FLAG_CONTINUES } else { 0 };
             let more = if next.is_some() { FLAG_MORE } else { 0 };
+            let padding = if number > 0 && records == 0 { FLAG_PADDING } else { 0 };
             let length = u32::try_from(end - start).expect("a part is far below 4 GiB");
             let lsn = self.base_lsn.advance(start as u64);
             let part = &mut self.buffer[start..end];
             part[..4].copy_from_slice(&length.to_le_bytes());
             part[8] = BATCH_VERSION;
-            part[9] = continues | more | if number == 0 { catalog } else { catalog & !FLAG_CATALOG_KEYS };
+            part[9] = continues | more | padding | if number == 0 { catalog } else { catalog & !FLAG_CATALOG_KEYS };
             part[10..14].copy_from_slice(&records.to_le_bytes());
             part[14..22].copy_from_slice(&commit_time_us.to_le_bytes());
             let crc = checksum(lsn, part);

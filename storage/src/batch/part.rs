@@ -3,8 +3,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES,
-    checksum,
+    BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, FLAG_PADDING, HEADER_BYTES, KNOWN_FLAGS,
+    MAX_BATCH_BYTES, checksum,
 };
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
@@ -106,6 +106,10 @@ impl PartReader {
             payload.advance(listed_bytes);
             // Filtered log repeats the flags, but not the keys.
             part.flags &= !FLAG_CATALOG_KEYS;
+        }
+        if part.flags & FLAG_PADDING != 0 {
+            payload = Bytes::new();
+            part.flags &= !FLAG_PADDING;
         }
         self.pass(part.length);
         Ok(Some(Part { payload, ..part }))

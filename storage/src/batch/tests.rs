@@ -208,3 +208,24 @@ fn catalog_keys_precede_the_records_and_are_checked() {
     bytes[CRC..CHECKED].copy_from_slice(&crc.to_le_bytes());
     assert!(matches!(decode(&bytes, &[]), Err(BatchError::Damaged { .. })));
 }
+
+#[test]
+fn padding_lengthens_a_batch_and_reaches_no_reader() {
+    for wanted in [0, 50, 1000, 3 * MIN_PART_BYTES] {
+        let mut encoder = BatchEncoder::new(BASE, MIN_PART_BYTES);
+        encoder.begin();
+        encoder.push(PageNo(1), &data_op(&[5; 10]));
+        encoder.pad(wanted);
+        let span = encoder.finish(1);
+        let (_, bytes, _) = encoder.take(Vec::new());
+        assert!((wanted..wanted + 50).contains(&bytes.len()), "{} bytes for {wanted}", bytes.len());
+        let whole = decode(&bytes, &[]).unwrap().remove(0);
+        let filter = PageFilter::new(ShardLayout::new(1, 256).unwrap(), [ShardId(0)]);
+        let filtered = BatchFilter::new(filter, BASE).feed(BASE, Epoch(1), bytes.into()).unwrap().unwrap();
+        let mut decoder = BatchDecoder::new(BASE);
+        decoder.feed_filtered(&filtered).unwrap();
+        for batch in [whole, decoder.next_batch().unwrap()] {
+            assert_eq!((batch.end_lsn, lengths_of(&batch)), (span.end_lsn, vec![10]));
+        }
+    }
+}

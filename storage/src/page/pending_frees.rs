@@ -10,6 +10,8 @@
 //! A row of the first kind is written in the batch that takes the numbers, and deleted in the batch that
 //! attaches them. A new primary finds in the rows left over what its predecessor did not finish:
 //! nothing points to those pages, so they are freed.
+//!
+//! Keys from `03` on are other state of the branch: its safe snapshot, and the directory of its change feed.
 
 use crate::ids::{PageNo, TreeId};
 use crate::varint::{DecodeError, Input};

@@ -34,6 +34,7 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tiers;
+mod uncached;
 mod warm_up;
 mod working_set;
 
@@ -57,6 +58,7 @@ pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
 use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;
+pub(crate) use uncached::UncachedReader;
 use working_set::WorkingSet;
 
 use self::reclamation::Guard;

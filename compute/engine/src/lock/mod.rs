@@ -28,6 +28,7 @@ mod suspended;
 mod table;
 #[cfg(test)]
 mod tests;
+mod writer_gate;
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -38,6 +39,7 @@ pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;
 pub(crate) use table::{Acquired, LockTable};
+pub(crate) use writer_gate::WriterGate;
 
 /// A request that gave its owner a lock, or a further mode of one.
 #[derive(Clone, Copy)]

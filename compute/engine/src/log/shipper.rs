@@ -99,6 +99,8 @@ pub(crate) struct Shipper {
     failed: AtomicBool,
     failure: Mutex<Option<SqlError>>,
     failed_notice: tokio::sync::Notify,
+    /// Notified when the durable LSN rises, and when writing ends.
+    advanced: tokio::sync::Notify,
     /// The log's disk is full: new commits are refused, those under way wait.
     log_is_full: AtomicBool,
     /// Commits up to here were answered with 08007 while the log could not be reached.
@@ -158,6 +160,7 @@ impl Shipper {
             failed: AtomicBool::new(false),
             failure: Mutex::new(None),
             failed_notice: tokio::sync::Notify::new(),
+            advanced: tokio::sync::Notify::new(),
             log_is_full: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
@@ -299,6 +302,22 @@ impl Shipper {
             }
         }
         woken.into_iter().for_each(Waker::wake);
+        self.advanced.notify_waiters();
+    }
+
+    /// Resolves when the durable LSN is above a position. Unlike a commit's wait, it may never end, and leaves nothing when dropped.
+    pub(crate) async fn passed(&self, position: Lsn) -> Result<()> {
+        loop {
+            // It receives `notify_waiters` from its creation on.
+            let advanced = self.advanced.notified();
+            if self.failed.load(Ordering::Acquire) {
+                return Err(self.refusal());
+            }
+            if self.positions.durable() > position {
+                return Ok(());
+            }
+            advanced.await;
+        }
     }
 
     /// How it stands with an LSN: durable, lost from sight, or still open (`None`).

@@ -16,6 +16,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::cache::SnapshotReader;
 use crate::engine::Engine;
+use crate::feed::format::is_directory_key;
 use crate::sequencer::PageRun;
 use crate::threads::{self, Thread};
 
@@ -166,7 +167,7 @@ fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<Pend
     let mut cursor = btree::Cursor::new(reader, engine.sequencer.pending_frees_tree);
     let mut rows = Vec::new();
     let mut on_row = cursor.seek_first()?;
-    while on_row {
+    while on_row && !is_directory_key(cursor.key()) {
         if cursor.key() == safe_snapshot::KEY {
             engine.sequencer.serializable.inherit_safe_snapshot();
             break;

@@ -69,7 +69,7 @@ impl Sequencer {
                         .collect::<Result<Vec<_>, _>>()?;
                     let freed = batch.unused.len() / alluvium_storage::page::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
-                    self.check_room_with(&prepared, true, rebuilt + freed)?;
+                    self.check_room_with(&prepared, true, rebuilt + freed + writer.feed_pages)?;
                     for tree in batch.rebuilt {
                         tree.iter()
                             .try_for_each(|(_, leaf)| btree::replace_leaf(writer, tree.tree, &leaf.replacement))?;

@@ -18,6 +18,7 @@ use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
+use crate::feed::Captured;
 use crate::serializable::MemberId;
 use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
@@ -95,6 +96,8 @@ pub(crate) struct Commit {
     pub(crate) keeps_schema: bool,
     /// The keys of those writes, if they are known.
     pub(crate) catalog_keys: Option<CatalogKeys>,
+    /// Its entry in the change feed.
+    pub(crate) changes: Option<Box<Captured>>,
 }
 
 /// Copies of leaves, sorted by page.
@@ -264,7 +267,7 @@ impl Sequencer {
                 prepared.push(btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused)?);
             }
             let deletes = commit.trees.iter().any(|tree| tree.pairs().any(|(_, value)| value.is_none()));
-            self.check_room(&prepared, deletes)?;
+            self.check_room_with(&prepared, deletes, writer.feed_pages)?;
             for (tree, prepared) in commit.trees.iter().zip(&prepared) {
                 btree::apply_sorted(writer, prepared, tree.pairs())?;
             }
@@ -350,6 +353,15 @@ impl Sequencer {
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
+        let captured = commit.and_then(|commit| commit.changes.as_deref());
+        if captured.is_some() {
+            self.open_segment(inner)?;
+        }
+        // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
+        // before would give a restore to a time another state than that of the time.
+        let (now_us, last_us) = (self.clock.now_us(), inner.last_commit_time_us);
+        let commit_time_us =
+            if last_us.saturating_sub(now_us) <= SMOOTHED_STEP_US { now_us.max(last_us) } else { now_us };
         let guard = reclamation::pin();
         let _residency = self.cache.hold_residency();
         inner.encoder.begin();
@@ -361,7 +373,11 @@ impl Sequencer {
         }
         let outcome = {
             let Inner { encoder, changes, freed, applying, .. } = inner;
-            change(&mut BatchWriter::new(&self.cache, encoder, (changes, freed), applying, copies, &guard))
+            let mut writer = BatchWriter::new(&self.cache, encoder, (changes, freed), applying, copies, &guard);
+            match captured {
+                None => change(&mut writer),
+                Some(captured) => self.with_changes(&mut writer, captured, commit_time_us, change),
+            }
         };
         if let Err(error) = outcome {
             if !inner.applying {
@@ -379,11 +395,6 @@ impl Sequencer {
             commit.inspect(|commit| self.committed(inner, commit, lsn));
             return Ok(lsn);
         }
-        // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
-        // before would give a restore to a time another state than that of the time.
-        let (now_us, last_us) = (self.clock.now_us(), inner.last_commit_time_us);
-        let commit_time_us =
-            if last_us.saturating_sub(now_us) <= SMOOTHED_STEP_US { now_us.max(last_us) } else { now_us };
         inner.last_commit_time_us = commit_time_us;
         let lsn = inner.encoder.finish(commit_time_us).end_lsn;
         // SAFETY: the caller holds the sequencer; the writer and its references are gone.

@@ -18,6 +18,7 @@
 mod attach;
 pub(crate) mod changed_keys;
 mod commit;
+mod feed;
 mod rebuilt;
 mod recent_writes;
 mod staged;
@@ -53,6 +54,9 @@ use crate::serializable::Tracker;
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
 pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
 
+/// The distance between the epoch of commit times and that of SQL.
+pub(crate) const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
+
 /// Attached trees remembered before those that no snapshot can miss are forgotten.
 const ATTACHED_LIMIT: usize = 1024;
 
@@ -64,6 +68,7 @@ pub(crate) struct Sequencer {
     inner: Mutex<Inner>,
     /// Taken before `inner` is released, so that groups reach the shipper in order.
     sending: Mutex<()>,
+    feed: Mutex<feed::FeedTail>,
     /// Of commit times.
     clock: WallClock,
     pub(crate) cache: Arc<PageCache>,
@@ -205,6 +210,7 @@ impl Sequencer {
         Self {
             inner: Mutex::new(inner),
             sending: Mutex::new(()),
+            feed: Mutex::default(),
             clock,
             cache,
             positions,

@@ -114,7 +114,7 @@ impl<'c> Staged<'c> {
             self.is_staged.fill(false);
             prepared = self.prepare_rest(writer)?;
         }
-        sequencer.check_room(&prepared, self.values.contains(&None))?;
+        sequencer.check_room_with(&prepared, self.values.contains(&None), writer.feed_pages)?;
         for leaf in &mut self.leaves {
             if self.is_staged[leaf.writes.start] {
                 writer.install(&mut leaf.copy, &self.ops[leaf.ops.clone()]);

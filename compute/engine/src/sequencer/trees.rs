@@ -39,7 +39,7 @@ impl PageRun {
 
 impl Sequencer {
     /// One batch of the engine's own, tried again until its pages are in memory.
-    fn upkeep_batch<T>(
+    pub(super) fn upkeep_batch<T>(
         &self,
         mut change: impl FnMut(&mut BatchWriter<'_>) -> Result<T, SequencerError>,
     ) -> Result<(T, Lsn)> {
@@ -71,7 +71,7 @@ impl Sequencer {
         }
     }
 
-    fn prepare_upkeep(
+    pub(super) fn prepare_upkeep(
         &self,
         writer: &BatchWriter<'_>,
         rows: &[(Vec<u8>, Option<Vec<u8>>)],
@@ -225,6 +225,6 @@ fn remove(run: PageRun) -> (Vec<u8>, Option<Vec<u8>>) {
     (run.pending_free().key().to_vec(), None)
 }
 
-fn pairs(rows: &[(Vec<u8>, Option<Vec<u8>>)]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+pub(super) fn pairs(rows: &[(Vec<u8>, Option<Vec<u8>>)]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
     rows.iter().map(|(key, value)| (&key[..], value.as_deref()))
 }

@@ -23,6 +23,8 @@ pub(super) struct BatchWriter<'a> {
     /// Sorted by page.
     copies: &'a mut [CopiedPage],
     guard: &'a Guard,
+    /// The pages that the change feed may need after the commit's own writes.
+    pub(super) feed_pages: usize,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -35,12 +37,17 @@ impl<'a> BatchWriter<'a> {
         copies: &'a mut [CopiedPage],
         guard: &'a Guard,
     ) -> Self {
-        Self { cache, encoder, changes, freed, applying, copies, guard }
+        Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0 }
     }
 
     /// See [`BatchEncoder::reserve`].
     pub(super) fn reserve(&mut self, bytes: usize) {
         self.encoder.reserve(bytes);
+    }
+
+    /// See [`BatchEncoder::pad`].
+    pub(super) fn pad(&mut self, bytes: usize) {
+        self.encoder.pad(bytes);
     }
 
     /// Makes a copy of a page's current version the new one, and logs the records that were applied to it.

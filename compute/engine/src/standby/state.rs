@@ -7,6 +7,7 @@ use alluvium_storage::Lsn;
 
 use super::gate::CatalogGate;
 use super::lag::Lag;
+use crate::sequencer::FROM_1970_TO_2000_US;
 
 /// State that only a read replica has.
 #[derive(Default)]
@@ -22,7 +23,6 @@ pub(crate) struct Standby {
 impl Standby {
     /// See `Store::replay_status`.
     pub(crate) fn status(&self, applied_lsn: Lsn) -> ReplayStatus {
-        const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
         let end = Lsn(applied_lsn.0 + self.lag.bytes(applied_lsn));
         let commit_us = self.last_commit_us.load(Ordering::Acquire);
         ReplayStatus {

@@ -17,6 +17,8 @@ use alluvium_storage::page::{Page, safe_snapshot};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use crate::cache::{CacheError, PageCache};
+use crate::feed::format::is_directory_key;
+use crate::feed::segments::Segment;
 use crate::sequencer::Sequencer;
 
 /// Takes the problems; its error ends the check.
@@ -176,6 +178,7 @@ pub(super) fn check_pages(
                 }
             }
             Ok(PendingFree::Dropped { tree }) => visit(tree, &mut space, &mut found)?,
+            Err(_) if is_directory_key(cursor.key()) => {}
             Err(_) if cursor.key() == safe_snapshot::KEY && safe_snapshot::decode(cursor.value()).is_ok() => {}
             Err(error) => {
                 let problem = format!("cannot read the list of pages waiting to be freed: {error}");
@@ -190,6 +193,16 @@ pub(super) fn check_pages(
     }
     if whole {
         visit(sequencer.catalog_tree, &mut space, &mut found)?;
+        let mut next = Segment::around(&reader, Lsn::ZERO)?;
+        while let Some(segment) = next {
+            let trees = match segment.trees(&reader) {
+                // The visit reports the damage.
+                Err(CheckError::Damaged(_)) => vec![segment.tree],
+                trees => trees?,
+            };
+            trees.into_iter().try_for_each(|tree| visit(tree, &mut space, &mut found))?;
+            next = segment.next(&reader)?;
+        }
     }
     for tree in trees {
         visit(*tree, &mut space, &mut found)?;

@@ -1,7 +1,7 @@
 //! [`Locks`]: the locks that a transaction has taken, in order, so that a savepoint can give back what came after it.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::SavepointId;
+use alluvium_base::store::{SavepointId, TableLockMode};
 use alluvium_storage::Lsn;
 use smallvec::SmallVec;
 
@@ -125,6 +125,12 @@ impl Locks {
     /// Whether a table is locked in these modes.
     pub fn has_table(&self, table: u64, modes: LockModes) -> bool {
         self.tables.iter().any(|(locked, held)| *locked == table && held.contains(modes))
+    }
+
+    /// The tables that are locked for more than plain queries.
+    pub fn written_tables(&self) -> Vec<u64> {
+        let written = self.tables.iter().filter(|(_, held)| *held != LockModes::of(TableLockMode::AccessShare));
+        written.map(|(table, _)| *table).collect()
     }
 
     /// Notes the lock of a table.

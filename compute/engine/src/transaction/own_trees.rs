@@ -3,6 +3,7 @@
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
 
+use super::change_queue::QueueMark;
 use crate::sequencer::PageRun;
 
 /// Trees created and dropped by this transaction.
@@ -16,7 +17,7 @@ pub(super) struct Trees {
     pub(super) retired: Vec<TreeId>,
 }
 
-/// Where [`Trees`] stood, how many loads had begun and how many rows had moved.
+/// Where [`Trees`] stood, how many loads had begun, how many rows had moved and how many changes were captured.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TreesMark {
     pub(super) created: usize,
@@ -25,6 +26,7 @@ pub(super) struct TreesMark {
     pub(super) retired: usize,
     pub(super) loads: u64,
     pub(super) moves: usize,
+    pub(super) changes: QueueMark,
 }
 
 /// A tree that no other transaction can see yet.
@@ -76,6 +78,18 @@ impl Trees {
 }
 
 impl OwnTree {
+    /// A tree that has only its empty root.
+    pub(super) fn new(tree: TreeId) -> Self {
+        let runs = vec![PageRun { first: tree.0, pages: 1 }];
+        Self { tree, load: None, loaded: None, loaded_at: 0, loaded_rows: 0, is_provisional: false, runs }
+    }
+
+    /// Notes that a run has been freed, except for its first `used` pages.
+    pub(super) fn shorten_run(&mut self, run: PageRun, used: u64) {
+        self.runs.retain(|known| known.first != run.first || used > 0);
+        self.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);
+    }
+
     /// The rows that name its pages in the tree of pending frees.
     pub(super) fn pending_free(&self) -> impl Iterator<Item = PendingFree> + use<> {
         self.runs.clone().into_iter().map(PageRun::pending_free)

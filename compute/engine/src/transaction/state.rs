@@ -6,6 +6,7 @@ use alluvium_base::store::{Interrupt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 
+use super::change_queue::ChangeQueue;
 use super::locks::Locks;
 use super::moved_rows::Moves;
 use super::overlay::Overlay;
@@ -30,6 +31,8 @@ pub(super) struct State {
     /// Present once a temporary tree has been used.
     pub(super) temporary: Option<Box<TemporaryChanges>>,
     pub(super) moves: Moves,
+    /// Present once a change has been captured, or an origin set.
+    pub(super) changes: Option<Box<ChangeQueue>>,
     pub(super) statements: OpenStatements,
     /// Where `trees` stood at each savepoint.
     pub(super) savepoint_marks: Vec<(SavepointId, TreesMark)>,
@@ -52,10 +55,7 @@ impl Shared {
     }
 
     pub(super) fn shorten_run(&self, tree: TreeId, run: PageRun, used: u64) {
-        self.with_own(tree, |own| {
-            own.runs.retain(|known| known.first != run.first || used > 0);
-            own.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);
-        });
+        self.with_own(tree, |own| own.shorten_run(run, used));
     }
 
     pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn, rows: u64) {
@@ -79,6 +79,7 @@ impl State {
             retired: self.trees.retired.len(),
             loads: self.loads,
             moves: self.moves.mark(),
+            changes: self.changes.as_deref().map(ChangeQueue::mark).unwrap_or_default(),
         }
     }
 

@@ -638,6 +638,11 @@ pub trait Store: Send + Sync {
     }
     /// Ends a suspension.
     fn resume_writes(&self, _suspension: Suspension) {}
+    /// Runs `lock`, which must end soon, while transactions wait that would begin to write or lock rows of some tables. Those that have
+    /// begun with any of them go on. `tables` are ascending lock keys. This only helps `lock` to succeed, so a store may do without.
+    fn pausing_writers(&self, _tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+        lock()
+    }
     /// The limits that throttle writers now. A store without others behind it has nothing that could.
     fn log_limits(&self) -> Vec<LogLimit> {
         Vec::new()

@@ -1,5 +1,6 @@
 //! [`EngineTransaction`]: the transaction that SQL holds.
 
+mod capture;
 mod cursor_rows;
 mod row_locks;
 mod serializable;
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, Reservation, RowLockMode, SavepointId,
-    TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, NewChange, Origin, Reservation, RowLockMode,
+    SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -32,6 +33,7 @@ use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
 use super::{large, read};
 use crate::engine::Engine;
+use crate::feed::Captured;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
@@ -76,6 +78,7 @@ impl EngineTransaction {
             trees: Trees::default(),
             temporary: None,
             moves: Moves::default(),
+            changes: None,
             statements: OpenStatements::default(),
             savepoint_marks: Vec::new(),
             loads: 0,
@@ -188,6 +191,7 @@ impl EngineTransaction {
             participant.leave();
         }
         state.temporary = None;
+        state.changes = None;
         self.leave_gate(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         self.unsettled.store(0, Ordering::Release);
@@ -220,7 +224,12 @@ impl EngineTransaction {
     }
 
     /// The writes with what the tree of pending frees must learn.
-    fn assemble(&self, state: &mut State, suspended: &[TreeId]) -> (Commit, Vec<PendingFree>) {
+    fn assemble(
+        &self,
+        state: &mut State,
+        suspended: &[TreeId],
+        changes: Option<Box<Captured>>,
+    ) -> (Commit, Vec<PendingFree>) {
         let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
         let dropped = std::mem::take(&mut state.trees.dropped);
         trees.retain(|writes| !dropped.contains(&writes.tree) && !suspended.contains(&writes.tree));
@@ -270,7 +279,21 @@ impl EngineTransaction {
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
         let catalog_keys = catalog.and_then(|tree| tree.writes.catalog_keys());
         let mode = self.commit_mode();
-        (Commit { mode, keeps_schema, catalog_keys, trees, dropped: gone, retired, attached, validation, lsn }, reclaim)
+        (
+            Commit {
+                mode,
+                keeps_schema,
+                catalog_keys,
+                trees,
+                dropped: gone,
+                retired,
+                attached,
+                validation,
+                lsn,
+                changes,
+            },
+            reclaim,
+        )
     }
 }
 
@@ -511,6 +534,14 @@ impl Transaction for EngineTransaction {
             state.gate_pass.get_or_insert_with(|| standby.gate.enter());
             return Ok(true);
         }
+        if self.engine.writer_gate.is_closed()
+            && mode != TableLockMode::AccessShare
+            && wait == WaitPolicy::Block
+            && !self.shared.interrupt.suspension.has_request()
+        {
+            let written = self.shared.state.lock().locks.written_tables();
+            self.engine.writer_gate.pass(table, &written)?;
+        }
         let modes = LockModes::of(mode);
         {
             let mut state = self.shared.state.lock();
@@ -580,15 +611,7 @@ impl Transaction for EngineTransaction {
         self.check_writable()?;
         let tree = self.engine.sequencer.create_tree()?;
         let mut state = self.shared.state.lock();
-        let own = OwnTree {
-            tree,
-            load: None,
-            loaded: None,
-            loaded_at: 0,
-            loaded_rows: 0,
-            is_provisional: false,
-            runs: vec![PageRun { first: tree.0, pages: 1 }],
-        };
+        let own = OwnTree::new(tree);
         if state.finished {
             self.engine.reclaim_later(own.pending_free());
             return Err(over());
@@ -687,6 +710,14 @@ impl Transaction for EngineTransaction {
         Ok(Box::new(Loader::new(self.engine.clone(), self.shared.clone(), tree)))
     }
 
+    fn capture(&self, change: NewChange<'_>) -> Result<()> {
+        self.queue_change(change)
+    }
+
+    fn set_origin(&self, origin: Origin) {
+        self.note_origin(origin);
+    }
+
     fn allow_asynchronous_commit(&self) {
         self.is_asynchronous.store(true, Ordering::Relaxed);
     }
@@ -702,12 +733,14 @@ impl Transaction for EngineTransaction {
             drop(state);
             return self.commit_with_temporary(*changes, writes);
         }
+        let changes = self.take_changes(&mut state)?;
         let Trees { created, dropped, adopted, retired } = &state.trees;
         if state.overlay.is_empty()
             && created.is_empty()
             && dropped.is_empty()
             && adopted.is_empty()
             && retired.is_empty()
+            && changes.is_none()
         {
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
@@ -717,8 +750,8 @@ impl Transaction for EngineTransaction {
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
         let loaded = state.trees.loaded_rows();
-        let (commit, reclaim) = self.assemble(&mut state, &suspended);
-        if commit.trees.is_empty() {
+        let (commit, reclaim) = self.assemble(&mut state, &suspended, changes);
+        if commit.trees.is_empty() && commit.changes.is_none() {
             self.engine.reclaim_later(reclaim);
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);

@@ -87,6 +87,9 @@ impl EngineTransaction {
         if let Some(changes) = &mut state.temporary {
             changes.rollback_to(position);
         }
+        if let Some(queue) = &mut state.changes {
+            queue.rollback_to(mark.changes);
+        }
         self.undo_trees(state, mark);
     }
 

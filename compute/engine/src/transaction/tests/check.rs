@@ -25,7 +25,7 @@ fn fill(world: &World, tree: TreeId) {
     world.commit(&transaction).expect("commit");
 }
 
-fn problems(compute: &Arc<Compute>, trees: &[TreeId], whole: bool) -> Vec<PageProblem> {
+pub(super) fn problems(compute: &Arc<Compute>, trees: &[TreeId], whole: bool) -> Vec<PageProblem> {
     let transaction = begin(compute, IsolationLevel::ReadCommitted);
     transaction.begin_statement().expect("statement");
     let mut found = Vec::new();
