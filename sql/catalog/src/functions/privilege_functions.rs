@@ -251,7 +251,7 @@ pub(crate) fn is_type(oid: Oid, context: &EvalContext) -> bool {
     text::type_of_oid(oid, context).is_some() || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
 }
 
-/// A column given by name or number; `None` for an unknown number. A built-in column has no grants of its own, and no position.
+/// A column given by name or number; `None` for an unknown number. A system column has no grants of its own, and no position.
 fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<usize>>> {
     let built_in = match relation {
         Relation::System(view) => view.columns,
@@ -260,7 +260,9 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
     };
     let is_stored = !matches!(relation, Relation::View(_));
     match column {
-        Datum::Text(name) if built_in.iter().any(|(known, _)| **known == **name) => Ok(Some(None)),
+        Datum::Text(name) if let Some(at) = built_in.iter().position(|(known, _)| **known == **name) => {
+            Ok(Some(Some(at)))
+        }
         Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid" | "xmin") => Ok(Some(None)),
         Datum::Text(name) => relation.column_position(name).map(|at| Some(Some(at))).ok_or_else(|| {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name());
@@ -268,7 +270,7 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
         }),
         Datum::Int2(-6..=-1) if is_stored => Ok(Some(None)),
         Datum::Int2(number) => Ok(match usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)) {
-            Some(position) if position < built_in.len() => Some(None),
+            Some(position) if position < built_in.len() => Some(Some(position)),
             position => position.filter(|position| relation.column_positions().any(|at| at == *position)).map(Some),
         }),
         other => Err(SqlError::internal(format!("{other:?} is not a column"))),
