@@ -178,6 +178,7 @@ fn run(
         let mut inner =
             DdlTransaction { context, catalog, step, variables, source, journal, reach: Default::default() };
         let tag = dispatch_and_collect(statement, &mut inner)?;
+        inner.lock_published_tables(statement, &work.catalog)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     })
     .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })

@@ -197,6 +197,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
+        self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;
         self.prepare_storage(&mut table)?;
         self.put(Object::Table(table))

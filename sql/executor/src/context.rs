@@ -86,6 +86,8 @@ pub(crate) struct Context {
     pub(super) counters: Counters,
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
+    /// The last answer of [`Context::capture_of`].
+    pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// Rows that searches may still read.
     pub(super) allowance: Cell<u32>,
@@ -120,6 +122,7 @@ impl Context {
             counters: Counters::default(),
             references: References::default(),
             postponed: Cell::new(None),
+            last_capture: Cell::new(None),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),
@@ -147,6 +150,7 @@ impl Context {
             counters: Counters::default(),
             references: References::default(),
             postponed: Cell::new(None),
+            last_capture: Cell::new(None),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),

@@ -46,6 +46,7 @@
 //! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
 //!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers
 //!   reads whole rows, holds none back and never starts on a socket thread.
+//! - The changes of published tables are captured as their rows are written (`sql/executor/src/capture/mod.rs`).
 //! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
 //! - Operators read ahead only after a cache miss, and only inputs without side effects
 //!   (`sql/executor/src/read_ahead.rs`).
@@ -54,6 +55,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod capture;
 mod compile;
 mod context;
 pub mod copy;
@@ -83,6 +85,7 @@ use alluvium_planner::plan::{Actuals, Plan};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
+pub use capture::TableCapture;
 pub(crate) use context::Context;
 pub use expr::row_program::RowExpr;
 pub(crate) use expr::row_program::RowProgram;

@@ -165,6 +165,9 @@ impl SessionFunctions for SessionContext {
                 self.announce(&text(channel), &text(payload))?;
                 Ok(Datum::text(""))
             }
+            (F::PgLogicalEmitMessage, [Datum::Bool(is_transactional), prefix, content]) => {
+                self.emit_message(*is_transactional, prefix, content)
+            }
             (F::PgNotificationQueueUsage, []) => Ok(Datum::Float8(self.notification_usage())),
             (F::PgSleep, [Datum::Float8(seconds)]) => self.sleep(*seconds),
             (F::PgSleepFor, [Datum::Interval(length)]) => self.sleep(length.span_us() as f64 / 1e6),

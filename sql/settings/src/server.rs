@@ -19,5 +19,5 @@ pub const SERVER: &[Definition] = &[
     fact("ssl", Kind::Bool, "off", "Whether this listener offers TLS."),
     fact("superuser_reserved_connections", COUNT, "0", "Connection slots reserved for superusers."),
     fact("track_commit_timestamp", Kind::Bool, "off", "Commit timestamps of rows are not recorded."),
-    fact("wal_level", Kind::Text, "replica", "The log serves replicas; there is no logical decoding."),
+    fact("wal_level", Kind::Text, "logical", "Changes are captured as publications and slots need them."),
 ];

@@ -24,11 +24,8 @@ impl CatalogManager {
         let transaction = self.store().begin(TransactionOptions::default(), Arc::clone(interrupt))?;
         transaction.wait_for_lockers(new_tables_lock(database), TableLockMode::Share)?;
         let catalog = self.committed(database)?;
-        // A statement that has locked a parent may lock its children later, so parents come first.
-        let mut tables: Vec<Oid> = catalog.tables().map(|table| table.oid).collect();
-        tables.sort_by_cached_key(|table| catalog.ancestors(*table).len());
-        for table in tables {
-            transaction.wait_for_lockers(catalog.lock_key(table), TableLockMode::Share)?;
+        for table in catalog.tables().filter(|table| table.is_publishable()) {
+            transaction.wait_for_lockers(catalog.lock_key(table.oid), TableLockMode::Share)?;
         }
         let statement = transaction.begin_statement_at_newest()?;
         statement.snapshot_lsn()

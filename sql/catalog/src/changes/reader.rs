@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 use super::{Change, Description};
 
 /// The stored size of the descriptions that one reader keeps. Beyond it, all are read again.
-pub(super) const CACHE_BYTES: usize = 8 << 20;
+const CACHE_BYTES: usize = 8 << 20;
 
 /// See the module. Waits and errors are those of [`FeedCursor`].
 pub struct ChangeReader {

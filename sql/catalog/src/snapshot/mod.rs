@@ -89,6 +89,9 @@ pub struct Catalog {
     pub(super) past: Option<Arc<[Oid]>>,
     /// Whether temporary objects need [repairs](crate::temporary::Repair) before they are used.
     pub needs_repair: bool,
+    captures_changes: bool,
+    /// The executor's means to capture the changes of tables. Any change of the catalog drops them.
+    pub captures: crate::Derived,
 }
 
 impl Catalog {
@@ -149,6 +152,21 @@ impl Catalog {
     #[inline]
     pub fn has_collations(&self) -> bool {
         self.collated.find(|_| std::cmp::Ordering::Equal).is_some()
+    }
+
+    /// Whether the changes of any table may be captured.
+    #[inline]
+    pub fn captures_changes(&self) -> bool {
+        self.captures_changes
+    }
+
+    /// Follows the insertion or removal of an object.
+    fn update_captures(&mut self, kind: ObjectKind) {
+        self.captures = crate::Derived::default();
+        if matches!(kind, ObjectKind::Database | ObjectKind::Publication) {
+            self.captures_changes =
+                self.has_publications() || self.database(self.database).is_some_and(|own| own.captures_all);
+        }
     }
 
     pub(super) fn set_version(&mut self, version: u64) {
@@ -262,6 +280,7 @@ impl Catalog {
             }
         }
         self.index_owner(object_key, true);
+        self.update_captures(object_key.kind);
     }
 
     /// Takes an object away; a missing one is no error.
@@ -342,6 +361,7 @@ impl Catalog {
                 }
             }
         }
+        self.update_captures(key.kind);
     }
 
     fn set_statistics(&mut self, table: Oid, statistics: Option<Arc<TableStatistics>>) {

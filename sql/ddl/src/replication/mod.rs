@@ -1,5 +1,6 @@
 //! Publications and subscriptions.
 
+mod capture;
 mod members;
 mod options;
 pub(crate) mod publication;

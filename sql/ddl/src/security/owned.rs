@@ -123,7 +123,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     let databases = work.catalog.databases().filter(|database| granted(&database.privileges));
     for database in databases.cloned().collect::<Vec<_>>() {
         let privileges = without(&database.privileges);
-        work.put(Object::Database(Database { privileges, ..Database::clone(&database) }))?;
+        work.put_unlocked_database(Database { privileges, ..Database::clone(&database) })?;
     }
     let with_defaults = |role: &&Arc<Role>| {
         role.default_privileges.iter().any(|defaults| owned(role.oid) || granted(&defaults.privileges))
@@ -220,7 +220,7 @@ impl DdlTransaction<'_> {
     /// The same for a database.
     pub fn give_database(&mut self, database: &Database, owner: Oid) -> Result<()> {
         let privileges = grants_of_new_owner(Securable::Database, &database.privileges, database.owner, owner);
-        self.put(Object::Database(Database { owner, privileges, ..database.clone() }))
+        self.put_unlocked_database(Database { owner, privileges, ..database.clone() })
     }
 
     /// Writes a table, view or sequence with other privileges.

@@ -105,12 +105,15 @@ impl DdlTransaction<'_> {
 
     /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
-        let mut rows = 0u64;
+        let (capture, mut rows) = (self.capture_of_new(table)?, 0u64);
         self.rewrite(table, table, |visit| {
             let (mut execution, mut row) = (self.execute(plan)?, Row::new());
             while execution.next(&mut row)? {
                 rows += 1;
                 visit(&rows.to_be_bytes(), &row, None)?;
+                if let Some(capture) = &capture {
+                    capture.insert(&row, &self.statement(), self.context.eval)?;
+                }
             }
             // The query may have a data change in its WITH.
             execution.run_after_statement()

@@ -58,6 +58,7 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
     if !is_refill {
         add_referencing(work, &mut tables, statement.cascade)?;
         work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
+        work.capture_truncate(&tables, statement)?;
     }
     for &oid in &tables {
         let table =

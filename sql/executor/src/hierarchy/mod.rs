@@ -148,6 +148,7 @@ impl Members {
         let context = PlanContext { catalog: catalog.clone(), eval: eval.clone(), ..detached_context(cx.eval()) };
         let relation = plan_member(table, &self.root, &self.plan, &context)?;
         let (writer, key) = compile_member(&relation, &partition_key(table, &self.root, &context)?, &eval)?;
+        let writer = writer.with_capture(crate::TableCapture::of(table, catalog, &eval)?);
         let unique =
             self.root.primary_key.iter().map(|key| key.oid).chain(self.root.indexes.iter().map(|index| index.oid));
         let own_key = |whole: Oid| {

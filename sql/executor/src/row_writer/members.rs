@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::RowLockMode;
+use alluvium_catalog::changes::RowAction;
 use alluvium_catalog::{Oid, Table, TriggerEvent};
 use alluvium_planner::plan::PolicyCheck;
 use alluvium_types::functions::{member_locator_of, split_member_locator};
@@ -15,6 +16,7 @@ use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 
 use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
+use crate::capture::Capture;
 use crate::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
 use crate::table::{ColumnDecoder, LoadFailure, partition_violation};
 use crate::{CompiledExpr, Context};
@@ -97,6 +99,11 @@ impl RowWriter {
     /// Gives the writer the partition constraint of its table, and the descendants that store its rows.
     pub(crate) fn in_hierarchy(self, bounds: Vec<PartitionLevel>, members: Option<Box<Members>>) -> Self {
         Self { bounds, members, ..self }
+    }
+
+    /// Gives a member the capture that follows from the catalog with which it was planned.
+    pub(crate) fn with_capture(self, capture: Capture) -> Self {
+        Self { member_capture: Some(capture), ..self }
     }
 
     /// The descendants that store its rows.
@@ -289,6 +296,10 @@ impl RowWriter {
         {
             return Ok(false);
         }
+        if let Some(capture) = writer.change_capture(cx)? {
+            capture.require_identity(RowAction::Update)?;
+            capture.delete(&writer.access, &target, old, cx)?;
+        }
         cx.statement().note_move(tree, &target.key, &[]);
         cx.eval().session.note_removed_row(target.version)?;
         writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
@@ -306,7 +317,13 @@ impl RowWriter {
         }
         let Some(RoutedRow { member, values }) = routed else { return Ok(false) };
         let written = member.writer.access.insert_moved(cx.write_context(), &values)?;
-        cx.note_updated(&member.writer.access, None, written, &values)?;
+        let capture = member.writer.change_capture(cx)?;
+        if let Some(capture) = &capture
+            && (written.unplaced.is_none() || !capture.follows_postponed_rows())
+        {
+            capture.insert(&values, cx.statement(), cx.eval())?;
+        }
+        cx.note_updated((&member.writer.access, &capture), None, written, &values)?;
         member.writer.after_insert(&values, cx)?;
         new.push(member_locator_of(member.table().oid));
         Ok(true)

@@ -1,8 +1,8 @@
 //! [`RowWriter`]: the steps of a row write, for INSERT, ON CONFLICT, UPDATE, DELETE, MERGE and COPY.
 //!
 //! ```text
-//! BEFORE triggers → generated columns → policies → NOT NULL and CHECK → row and index entries → foreign and deferrable keys →
-//! queue of AFTER triggers → check options of views
+//! BEFORE triggers → generated columns → policies → NOT NULL and CHECK → row and index entries → capture →
+//! foreign and deferrable keys → queue of AFTER triggers → check options of views
 //! ```
 //!
 //! The order is PostgreSQL's, and it decides which error a row with several faults raises. Statements choose the rows and
@@ -24,6 +24,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_catalog::TriggerEvent;
+use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
 use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::EvalContext;
@@ -33,6 +34,7 @@ pub(super) use members::MemberRow;
 use members::PartitionBuffers;
 pub(super) use read_ahead::{EarlyValues, WriteForecast};
 
+use super::capture::Capture;
 use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::Triggers;
 use super::{CompiledExpr, Context};
@@ -56,6 +58,8 @@ pub(crate) struct RowWriter {
     bounds: Vec<PartitionLevel>,
     /// The descendants that store the rows.
     members: Option<Box<Members>>,
+    /// Present in a member, which is locked after the statement has read its catalog.
+    member_capture: Option<Capture>,
 }
 
 /// A new row that has its generated columns and meets the table's constraints. ON CONFLICT decides whether it is inserted.
@@ -185,7 +189,22 @@ impl RowWriter {
             is_view: table.is_view(),
             bounds: Vec::new(),
             members: None,
+            member_capture: None,
         })
+    }
+
+    /// The capture of the table's changes.
+    #[inline]
+    fn change_capture(&self, cx: &Context) -> Result<Capture> {
+        self.member_capture.clone().map_or_else(|| cx.capture_of(self.access.table()), Ok)
+    }
+
+    /// Refuses a statement that `may` take an action which the table's publications cannot publish, even if it finds no row.
+    #[inline]
+    pub(crate) fn require_identity(&self, may: impl Fn(RowAction) -> bool, cx: &Context) -> Result<()> {
+        let Some(capture) = self.change_capture(cx)? else { return Ok(()) };
+        let mut actions = [RowAction::Update, RowAction::Delete].into_iter().filter(|action| may(*action));
+        actions.try_for_each(|action| capture.require_identity(action))
     }
 
     /// Runs the statement's BEFORE triggers.
@@ -278,6 +297,9 @@ impl RowWriter {
             }
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
+        }
+        if let Some(capture) = self.change_capture(cx)? {
+            capture.insert(row, cx.statement(), cx.eval())?;
         }
         Ok(self.after_insert(row, cx)?)
     }
@@ -425,6 +447,9 @@ impl RowWriter {
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
+        let capture = self.change_capture(cx)?;
+        let pending = capture.as_ref().map(|capture| capture.begin_update(access, &target, (old, new), changes, cx));
+        let pending = pending.transpose()?;
         let written = access.update(
             cx.write_context(),
             (&target.key[..], target.version),
@@ -432,7 +457,10 @@ impl RowWriter {
             new,
             changes,
         )?;
-        cx.note_updated(&self.access, Some(&target.key), written, new)?;
+        if let Some(pending) = pending {
+            pending.finish(&written, cx)?;
+        }
+        cx.note_updated((&self.access, &capture), Some(&target.key), written, new)?;
         self.record_keys(Some(old), new, cx)?;
         self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
         in_views.map(|()| true)
@@ -452,6 +480,10 @@ impl RowWriter {
         }
         if !self.is_view {
             cx.record_deleted_keys(&self.referenced, old, None)?;
+            if let Some(capture) = self.change_capture(cx)? {
+                capture.require_identity(RowAction::Delete)?;
+                capture.delete(&self.access, &target, old, cx)?;
+            }
             cx.eval().session.note_removed_row(target.version)?;
             self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
             cx.note_deleted(&self.access, old)?;

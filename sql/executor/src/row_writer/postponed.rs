@@ -11,12 +11,13 @@ use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use crate::Context;
+use crate::capture::Capture;
 use crate::spill::{RowBuffer, RowPosition};
 use crate::table::{TableAccess, Written};
 
 /// The rows of one UPDATE or MERGE that are not in their tables yet.
 pub(crate) struct PostponedRows {
-    tables: Vec<Arc<TableAccess>>,
+    tables: Vec<(Arc<TableAccess>, Capture)>,
     /// The table's place in `tables`, the interim key or NULL, the new key, the stored row, and the columns.
     rows: RowBuffer,
 }
@@ -30,8 +31,14 @@ impl PostponedRows {
             let [Datum::Int8(table), interim, Datum::Bytea(key), Datum::Bytea(stored), columns @ ..] = &row[..] else {
                 return Err(SqlError::internal("a postponed row is malformed"));
             };
-            let access = &self.tables[*table as usize];
+            let (access, capture) = &self.tables[*table as usize];
             access.place(cx.write_context(), key, stored.clone(), columns)?;
+            if let Some(capture) = capture.as_ref().filter(|capture| capture.follows_postponed_rows()) {
+                // The statement may not have read its long values.
+                let mut whole = Row::new();
+                access.codec().decode_all(stored, cx.statement(), &mut whole)?;
+                capture.insert(&whole, cx.statement(), cx.eval())?;
+            }
             if let Datum::Bytea(interim) = interim {
                 cx.statement().note_move(access.tree(), interim, key);
             }
@@ -60,7 +67,7 @@ impl Context {
     #[inline]
     pub(super) fn note_updated(
         &self,
-        access: &Arc<TableAccess>,
+        (access, capture): (&Arc<TableAccess>, &Capture),
         old_key: Option<&Bytes>,
         written: Written,
         row: &[Datum],
@@ -75,8 +82,8 @@ impl Context {
         });
         let new = || Box::new(PostponedRows { tables: Vec::new(), rows: RowBuffer::of(self) });
         let mut postponed = self.postponed.take().unwrap_or_else(new);
-        let table = postponed.tables.iter().rposition(|known| Arc::ptr_eq(known, access)).unwrap_or_else(|| {
-            postponed.tables.push(Arc::clone(access));
+        let table = postponed.tables.iter().rposition(|(known, _)| Arc::ptr_eq(known, access)).unwrap_or_else(|| {
+            postponed.tables.push((Arc::clone(access), capture.clone()));
             postponed.tables.len() - 1
         });
         let head = [Datum::Int8(table as i64), interim, Datum::Bytea(key), Datum::Bytea(stored)];

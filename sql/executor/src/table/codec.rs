@@ -167,6 +167,17 @@ impl RowCodec {
         decode_columns(&self.reader(bytes)?, &self.columns, statement, out)
     }
 
+    /// One of the long values of a stored row.
+    pub(crate) fn read_long_column(
+        &self,
+        values: &OutOfLineValues,
+        column: usize,
+        statement: &Statement,
+    ) -> Result<Datum> {
+        let stored = values.get(column).ok_or_else(|| SqlError::internal("a column has no long value"))?;
+        self.columns[column].read_stored(stored, statement)
+    }
+
     /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
     pub(crate) fn read_long(&self, values: &OutOfLineValues, statement: &Statement, row: &mut [Datum]) -> Result<()> {
         for (column, stored) in values.iter() {

@@ -212,6 +212,11 @@ impl OutOfLineValues {
         self.columns.iter().map(|(column, stored)| (*column, &**stored))
     }
 
+    /// The columns, each with whether its value is in the tree of long values.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (usize, bool)> {
+        self.iter().map(|(column, stored)| (column, place(stored).is_some()))
+    }
+
     /// Numbers in the tree of long values.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
         self.columns.iter().filter_map(|(_, stored)| Stored::parse(stored).and_then(|stored| stored.number()).ok()?)

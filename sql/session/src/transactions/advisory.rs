@@ -107,7 +107,10 @@ impl SessionContext {
         for database in own.databases().filter(|database| database.oid != self.database) {
             catalogs.push(self.server.catalogs.committed(database.oid)?);
         }
-        Ok(self.server.store.locks().iter().map(|lock| lock_entry(lock, &catalogs)).collect())
+        // The lock that stands for new tables has no OID, and no counterpart in PostgreSQL.
+        let mut locks = self.server.store.locks();
+        locks.retain(|lock| !lock.granted || !matches!(lock.target, LockTarget::Table(key) if key as u32 == 0));
+        Ok(locks.iter().map(|lock| lock_entry(lock, &catalogs)).collect())
     }
 }
 

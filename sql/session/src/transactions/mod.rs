@@ -5,6 +5,7 @@ pub(crate) mod block;
 pub(crate) mod deferred;
 pub(crate) mod foreign_keys;
 pub(crate) mod history;
+mod messages;
 pub(crate) mod recovery;
 pub(crate) mod snapshots;
 pub(crate) mod transaction_numbers;

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
+use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::{Datum, Row};
 
@@ -19,6 +20,10 @@ pub(crate) struct DeleteCode {
 }
 
 impl Command for DeleteCode {
+    fn may(&self, action: RowAction) -> bool {
+        action == RowAction::Delete
+    }
+
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         // Columns that the deletion does not need stay NULL.
         let mut old: Row = vec![Datum::Null; writer.access().table().columns.len()];

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_catalog::Oid;
+use alluvium_catalog::changes::RowAction;
 use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
@@ -43,6 +44,11 @@ pub(crate) struct ConflictUpdateCode {
 }
 
 impl Command for InsertCode {
+    fn may(&self, action: RowAction) -> bool {
+        let updates = self.conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
+        action == RowAction::Insert || (action == RowAction::Update && updates)
+    }
+
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         // ON CONFLICT must find the statement's earlier rows in the table.
         let mut buffer = if self.many && self.conflict.is_none() { writer.buffer(cx) } else { InsertBuffer::None };

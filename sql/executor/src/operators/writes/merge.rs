@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
@@ -49,6 +50,15 @@ enum Matched<'a> {
 }
 
 impl Command for MergeCode {
+    fn may(&self, action: RowAction) -> bool {
+        self.clauses.iter().any(|clause| match clause.action {
+            MergeActionCode::Nothing => false,
+            MergeActionCode::Insert(_) => action == RowAction::Insert,
+            MergeActionCode::Update(_) => action == RowAction::Update,
+            MergeActionCode::Delete => action == RowAction::Delete,
+        })
+    }
+
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         let columns = self.decoders.len();
         let mut row = Row::new();

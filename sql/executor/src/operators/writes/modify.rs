@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::changes::RowAction;
 use alluvium_types::{Datum, Row};
 
 use crate::context::WrittenRow;
@@ -29,6 +30,8 @@ pub(crate) struct ModifyCode<C> {
 
 /// The part in which the four statements differ: which rows they write, and with which values.
 pub(crate) trait Command: Send + Sync + 'static {
+    /// Whether the statement may take an action on a row.
+    fn may(&self, action: RowAction) -> bool;
     /// Reads all of `input` and adds each written row to `changes`.
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()>;
 }
@@ -110,6 +113,7 @@ impl<C: Command> Operator for Modify<C> {
             let locator = returned_locator.map(|at| (at, writer.members().is_some()));
             let mut changes =
                 Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned, locator };
+            writer.require_identity(|action| command.may(action), cx)?;
             writer.begin_statement(cx)?;
             let input = &mut *self.input;
             cx.with_postponed_rows(|| match forecast.as_ref().filter(|_| cx.allows_read_ahead) {

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
+use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::Row;
 
@@ -20,6 +21,10 @@ pub(crate) struct UpdateCode {
 }
 
 impl Command for UpdateCode {
+    fn may(&self, action: RowAction) -> bool {
+        action == RowAction::Update
+    }
+
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         let (mut row, mut new) = (Row::new(), Row::new());
         while input.next(cx, &mut row)? {

@@ -126,6 +126,7 @@ session_functions! {
     PgLastXactReplayTimestamp "pg_last_xact_replay_timestamp",
     PgMyTempSchema "pg_my_temp_schema",
     PgNotificationQueueUsage "pg_notification_queue_usage",
+    PgLogicalEmitMessage "pg_logical_emit_message",
     PgNotify "pg_notify",
     PgOpclassIsVisible "pg_opclass_is_visible",
     PgOperatorIsVisible "pg_operator_is_visible",

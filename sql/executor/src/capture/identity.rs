@@ -1,0 +1,62 @@
+//! [`IdentityErrors`]: updates and deletions that a table's publications could not publish.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::changes::RowAction;
+use alluvium_catalog::{Published, ReplicaIdentity, Table};
+
+/// The errors of the two actions, as PostgreSQL words them.
+pub(super) struct IdentityErrors {
+    update: Option<SqlError>,
+    delete: Option<SqlError>,
+}
+
+impl IdentityErrors {
+    /// `identity` are the positions of the columns of the table's replica identity.
+    pub(super) fn new(table: &Table, identity: &[usize], published: &[Published<'_>]) -> Self {
+        let of = |action| error_of(action, table, identity, published);
+        Self { update: of(RowAction::Update), delete: of(RowAction::Delete) }
+    }
+
+    #[inline]
+    pub(super) fn check(&self, action: RowAction) -> Result<()> {
+        match (action, &self.update, &self.delete) {
+            (RowAction::Update, Some(error), _) | (RowAction::Delete, _, Some(error)) => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn error_of(action: RowAction, table: &Table, identity: &[usize], published: &[Published<'_>]) -> Option<SqlError> {
+    let published: Vec<_> = published.iter().copied().filter(|by| action.is_in(by.publication.actions)).collect();
+    // The partitions are checked, since they have the rows.
+    if published.is_empty() || table.is_partitioned() {
+        return None;
+    }
+    let (verb, gerund, plural) = match action {
+        RowAction::Update => ("update", "updating", "updates"),
+        _ => ("delete from", "deleting from", "deletes"),
+    };
+    let message = format!("cannot {verb} table \"{}\"", table.name);
+    let is_full = table.marks.replica_identity == ReplicaIdentity::Full;
+    let own = |by: &Published<'_>, position: usize| table.column(&by.root.columns[position].name);
+    let filters_others = |by: &Published<'_>| {
+        let is_other = |position| own(by, position).is_none_or(|own| !identity.contains(&own));
+        by.filter().is_some_and(|filter| filter.columns().any(is_other))
+    };
+    let omits_identity = |by: &Published<'_>| {
+        let lacks = |listed: &[usize], key: usize| listed.iter().all(|position| own(by, *position) != Some(key));
+        by.columns().is_some_and(|listed| is_full || identity.iter().any(|key| lacks(listed, *key)))
+    };
+    let detail = if published.iter().any(filters_others) {
+        "Column used in the publication WHERE expression is not part of the replica identity."
+    } else if published.iter().any(omits_identity) {
+        "Column list used by the publication does not cover the replica identity."
+    } else if is_full || !identity.is_empty() {
+        return None;
+    } else {
+        let message = format!("{message} because it does not have a replica identity and publishes {plural}");
+        let hint = format!("To enable {gerund} the table, set REPLICA IDENTITY using ALTER TABLE.");
+        return Some(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint));
+    };
+    Some(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(detail))
+}

@@ -1,0 +1,179 @@
+//! Capture: the changes of published tables are handed to the transaction, which appends them to the change feed when it commits.
+//!
+//! Plans know nothing of it. A [`TableCapture`] comes from a catalog that was read with the table locked, and DDL that changes what is
+//! published locks out the writers (`sql/ddl/src/replication/capture.rs`). So neither a cached plan nor an old snapshot misses a change.
+
+mod identity;
+mod rows;
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{FeedDescription, NewChange, Statement};
+use alluvium_catalog::changes::{Description, FilterResult, RowAction, RowChangeEncoder, encode_truncate};
+use alluvium_catalog::{Catalog, Oid, Published, PublishedActions, Table};
+use alluvium_planner::plan::Expr;
+use alluvium_planner::stored::bind;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use self::identity::IdentityErrors;
+use crate::{Context, RowProgram};
+
+/// The first capacity for a change, which is enough for most rows.
+const CHANGE_BYTES: usize = 192;
+
+/// The means to capture the changes of one table. All users of one catalog share it.
+pub struct TableCapture {
+    database: Oid,
+    /// Whether changes are captured that no publication has among its actions.
+    is_unconditional: bool,
+    description: Description,
+    stored: FeedDescription,
+    /// The positions of the columns of the replica identity.
+    identity: Vec<usize>,
+    errors: IdentityErrors,
+    /// The row filters, each with the actions of its publication.
+    filters: Vec<(PublishedActions, RowProgram)>,
+}
+
+/// The capture of a table; `None` if its changes are not captured.
+pub(crate) type Capture = Option<Arc<TableCapture>>;
+
+impl TableCapture {
+    /// The capture of a table that was locked before the catalog was read; `None` if its changes are not captured.
+    pub fn of(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
+        if !catalog.captures_changes() || table.is_view() || !table.is_publishable() {
+            return Ok(None);
+        }
+        let cache = catalog.captures.get_or_compute(|| Ok(Mutex::new(HashMap::<Oid, Capture>::new())))?;
+        if let Some(known) = cache.lock().get(&table.oid) {
+            return Ok(known.clone());
+        }
+        let capture = Self::new(table.newest(), catalog, eval)?.map(Arc::new);
+        // CREATE TABLE AS asks for a table that may never exist.
+        if catalog.table(table.oid).is_some() {
+            cache.lock().insert(table.oid, capture.clone());
+        }
+        Ok(capture)
+    }
+
+    #[cold]
+    fn new(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Self>> {
+        let (database, published) = (catalog.database_oid(), catalog.publications_of(table));
+        let is_unconditional = catalog.database(database).is_some_and(|own| own.captures_all);
+        if published.is_empty() && !is_unconditional {
+            return Ok(None);
+        }
+        let description = Description::new(table, &published, catalog, eval)?;
+        let identity = description.table.columns.iter().filter(|column| column.is_identity);
+        let identity: Vec<usize> = identity.map(|column| usize::from(column.number) - 1).collect();
+        let filters = published.iter().filter_map(|by| compile_filter(by, table, eval).transpose());
+        Ok(Some(Self {
+            database,
+            is_unconditional,
+            stored: description.encode()?,
+            errors: IdentityErrors::new(table, &identity, &published),
+            filters: filters.collect::<Result<_>>()?,
+            description,
+            identity,
+        }))
+    }
+
+    /// 55000 or 42P10 if a publication cannot publish an action on the table.
+    #[inline]
+    pub(crate) fn require_identity(&self, action: RowAction) -> Result<()> {
+        self.errors.check(action)
+    }
+
+    /// Captures one TRUNCATE of some tables.
+    pub fn truncate(
+        tables: &[Arc<Self>],
+        (cascade, restart_identity): (bool, bool),
+        statement: &Statement,
+        eval: &EvalContext,
+    ) -> Result<()> {
+        let wanted = tables.iter().filter(|table| table.wants(|actions| actions.truncate));
+        let descriptions: Vec<&FeedDescription> = wanted.map(|table| &table.stored).collect();
+        let Some(first) = tables.first().filter(|_| !descriptions.is_empty()) else { return Ok(()) };
+        let (xid, bytes) = (eval.session.new_row_version()?.writer, encode_truncate(cascade, restart_identity));
+        statement.capture(NewChange { database: first.database, xid, descriptions: &descriptions, bytes: &bytes })
+    }
+
+    fn wants(&self, is_in: impl Fn(PublishedActions) -> bool) -> bool {
+        self.is_unconditional || self.description.publications.iter().any(|by| is_in(by.actions))
+    }
+
+    /// The results of the row filters. One whose publication lacks the action may need columns that have not been read.
+    fn filter(
+        &self,
+        action: RowAction,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        eval: &EvalContext,
+    ) -> Result<Vec<FilterResult>> {
+        let test = |(actions, program): &(PublishedActions, RowProgram)| -> Result<FilterResult> {
+            let passes = |row: Option<&[Datum]>| match row.filter(|_| action.is_in(*actions)) {
+                Some(row) => program.run(eval, |codes, context| codes[0].test(row, context)),
+                None => Ok(false),
+            };
+            Ok(FilterResult { old: passes(old)?, new: passes(new)? })
+        };
+        self.filters.iter().map(test).collect::<Result<_>>().map_err(|error| {
+            error.add_context(format!("row filter of a publication of table \"{}\"", self.description.table.name))
+        })
+    }
+
+    fn emit(&self, change: &RowChangeEncoder<'_>, statement: &Statement, eval: &EvalContext) -> Result<()> {
+        if !self.wants(|actions| change.action.is_in(actions)) {
+            return Ok(());
+        }
+        let (xid, mut bytes) = (eval.session.new_row_version()?.writer, Vec::with_capacity(CHANGE_BYTES));
+        change.encode(&self.description, &mut bytes);
+        statement.capture(NewChange { database: self.database, xid, descriptions: &[&self.stored], bytes: &bytes })
+    }
+}
+
+/// A publication's row filter over a row of `table`. It must not hold the catalog, which caches it.
+fn compile_filter(
+    by: &Published<'_>,
+    table: &Table,
+    eval: &EvalContext,
+) -> Result<Option<(PublishedActions, RowProgram)>> {
+    let Some(filter) = by.filter() else { return Ok(None) };
+    let (_, mut expr) = bind(filter, by.root, None, eval)?;
+    if !move_columns(&mut expr, &by.root.positions_in(table)) {
+        return Err(SqlError::internal("a partition lacks a column of its parent"));
+    }
+    Ok(Some((by.publication.actions, RowProgram::new(&[expr])?)))
+}
+
+/// Gives the columns of an expression other positions. False if one has none.
+fn move_columns(expr: &mut Expr, positions: &[Option<usize>]) -> bool {
+    if let Expr::Column { index, .. } = expr {
+        let Some(position) = positions.get(*index).copied().flatten() else { return false };
+        *index = position;
+    }
+    let mut is_moved = true;
+    expr.for_each_child_mut(&mut |child| is_moved &= move_columns(child, positions));
+    is_moved
+}
+
+impl Context {
+    /// [`TableCapture::of`] for a table that the plan has locked.
+    #[inline]
+    pub(crate) fn capture_of(&self, table: &Table) -> Result<Capture> {
+        let catalog = &self.exec().catalog;
+        if !catalog.captures_changes() {
+            return Ok(None);
+        }
+        let capture = match self.last_capture.take() {
+            Some((oid, capture)) if oid == table.oid => capture,
+            _ => TableCapture::of(table, catalog, self.eval())?,
+        };
+        self.last_capture.set(Some((table.oid, capture.clone())));
+        Ok(capture)
+    }
+}

@@ -1,0 +1,35 @@
+//! `pg_logical_emit_message`: messages to the consumers of the change feed.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::NewChange;
+use alluvium_catalog::changes::encode_message;
+use alluvium_types::Datum;
+
+use crate::SessionContext;
+
+impl SessionContext {
+    /// Emits a message, and returns its position. A transactional one has none before its commit, so a lower one is returned.
+    pub(crate) fn emit_message(&self, is_transactional: bool, prefix: &Datum, content: &Datum) -> Result<Datum> {
+        let store = &self.server.store;
+        if store.is_standby() {
+            let message = "cannot execute pg_logical_emit_message() during recovery";
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        let content = match content {
+            Datum::Bytea(bytes) => &bytes[..],
+            text => text.as_str().unwrap_or_default().as_bytes(),
+        };
+        let _reserved = alluvium_base::memory::reserve(2 * content.len())?;
+        let bytes = encode_message(prefix.as_str().unwrap_or_default(), content);
+        if !is_transactional {
+            // After a failover, an undurable position would belong to another change.
+            let position = store.change_feed()?.append(self.database, &bytes)?;
+            return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));
+        }
+        let xid = self.assign_transaction_number()? as u32;
+        let transaction = self.transaction().ok_or_else(|| SqlError::internal("a message has no transaction"))?;
+        self.note_work(true, false);
+        transaction.capture(NewChange { database: self.database, xid, descriptions: &[], bytes: &bytes })?;
+        Ok(Datum::PgLsn(store.visible_lsn().0))
+    }
+}
