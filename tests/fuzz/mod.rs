@@ -32,6 +32,13 @@ fn binary_input() {
 }
 
 #[test]
+fn change() {
+    let mut inputs = vec![b"int4~\x04\x03".to_vec(), b"int4~\x05\x01pcontent".to_vec()];
+    inputs.extend(corpus("values").iter().filter_map(|input| targets::change_form(input)));
+    Target { name: "change", function: targets::change, has_header: true, corpus: inputs }.run(20_000);
+}
+
+#[test]
 fn copy() {
     Target { name: "copy", function: targets::copy, has_header: true, corpus: corpus("copy") }.run(600);
 }

@@ -2,6 +2,8 @@
 //!
 //! The peer is Debian's PostgreSQL 15, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
 
+mod capture;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

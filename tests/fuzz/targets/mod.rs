@@ -3,6 +3,7 @@
 //!
 //! The gate (`tests/fuzz/mod.rs`) and the cargo-fuzz package (`fuzz/`) both compile this module.
 
+mod change;
 mod copy;
 mod values;
 mod wire;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::testing::MemoryStore;
 use alluvium_session::Server;
+pub use change::{change, change_form};
 pub use copy::copy;
 pub use values::{binary_form, binary_input, text_input};
 pub use wire::wire;

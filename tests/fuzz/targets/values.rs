@@ -25,12 +25,12 @@ pub fn binary_form(input: &[u8]) -> Option<Vec<u8>> {
     Some(converted)
 }
 
-fn typed(input: &[u8]) -> Option<(DataType, &[u8])> {
+pub(super) fn typed(input: &[u8]) -> Option<(DataType, &[u8])> {
     let (name, body) = header_and_body(input)?;
     Some((accepted(DataType::from_name(name))?, body))
 }
 
-fn from_text(input: &[u8]) -> Option<(Datum, DataType)> {
+pub(super) fn from_text(input: &[u8]) -> Option<(Datum, DataType)> {
     let (data_type, body) = typed(input)?;
     Some((accepted(text::parse(client_text(body)?, data_type, &EvalContext::detached()))?, data_type))
 }

@@ -57,3 +57,48 @@ impl ChangeReader {
         Ok(description)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::store::FeedChange;
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// A feed without commits, in which every description has these bytes.
+    struct Described(Bytes);
+
+    impl FeedCursor for Described {
+        fn next_commit(&mut self) -> Result<Option<FeedCommit>> {
+            Ok(None)
+        }
+
+        fn next_change(&mut self) -> Result<Option<FeedChange>> {
+            Ok(None)
+        }
+
+        fn description(&mut self, _: DescriptionId) -> Result<Bytes> {
+            Ok(self.0.clone())
+        }
+
+        fn position(&self) -> Lsn {
+            Lsn::ZERO
+        }
+    }
+
+    #[test]
+    fn descriptions_are_checked_and_their_cache_is_bounded() {
+        let table = r#"{"oid":1,"schema":"s","name":"t","identity":"Full","columns":[]}"#;
+        let stored = |ancestors: &str| format!(r#"{{"table":{table},"ancestors":[{ancestors}],"publications":[]}}"#);
+        let unsound = stored(&format!(r#"{{"table":{table},"positions":[0]}}"#));
+        assert_eq!(Description::decode(unsound.as_bytes()).unwrap_err().code(), "XX001");
+
+        let mut bytes = stored("").into_bytes();
+        bytes.resize(CACHE_BYTES / 2, b' ');
+        let mut reader = ChangeReader::new(Box::new(Described(bytes.into())));
+        for (number, cached) in [(0, 1), (1, 2), (0, 2), (2, 1)] {
+            reader.description(DescriptionId { tree: Default::default(), number }).unwrap();
+            assert_eq!(reader.descriptions.len(), cached);
+        }
+    }
+}

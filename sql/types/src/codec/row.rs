@@ -249,6 +249,9 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         BaseType::Money => Ok(Datum::Money(i64::from_le_bytes(fixed(bytes)?))),
         BaseType::Bit | BaseType::Varbit => {
             let (length, bits) = bytes.split_first_chunk::<4>().ok_or_else(|| corrupted("bit"))?;
+            if bits.len() != u32::from_le_bytes(*length).div_ceil(8) as usize {
+                return Err(corrupted("bit"));
+            }
             Ok(Datum::Bits(Arc::new(BitString::new(u32::from_le_bytes(*length), bits.to_vec()))))
         }
         base if let Some(of) = base.extension() => of.decode(bytes).ok_or_else(|| corrupted(of.info.name)),

@@ -3,6 +3,7 @@
 //! The computes are the real ones. The log and the page server are those of `alluvium_compute::testing`, so that a seed's time goes
 //! to transactions. The log is far enough away for a row to take several commits in one round trip.
 
+mod feed;
 mod link;
 mod session;
 
@@ -106,6 +107,8 @@ struct Record {
     values: u64,
     /// By value: the end of its commit, and the length of the chain of undurable commits that this ended.
     applied: BTreeMap<u64, (Lsn, u64)>,
+    /// By node.
+    consumed: BTreeMap<u64, feed::Consumed>,
 }
 
 impl Run {
@@ -199,6 +202,8 @@ impl Node {
     }
 
     fn start_sessions(self: &Arc<Self>, count: u32) {
+        let node = self.clone();
+        self.sessions.lock().push(on_thread(&self.link, move || feed::consume(&node)));
         for process in 1..=count {
             let node = self.clone();
             self.sessions.lock().push(on_thread(&self.link, move || session::serve(&node, process)));
@@ -248,7 +253,9 @@ async fn simulate(seed: u64) -> Histories {
     primary.call(|node| block_on(node.compute.shutdown())).await.expect("no fault");
     let reader = Node::start(&run, Start::Primary).await;
     let last = reader.call(session::read_all).await;
+    let changes = reader.call(feed::read_all).await;
     let record = std::mem::take(&mut *run.record.lock());
+    feed::check(&record, &changes, &last);
     check(record, &last, primary.number)
 }
 

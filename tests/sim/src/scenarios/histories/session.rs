@@ -237,6 +237,7 @@ impl<'a> Running<'a> {
                 }
             }
         }
+        super::feed::capture(&*self.transaction, number, value)?;
         self.appended.push(value);
         self.operations.push(Operation::Append { key: number, value });
         self.operations.push(Operation::ReadNewest { key: number, list: found });
