@@ -6,10 +6,10 @@ use alluvium_base::store::{Interrupt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 
-use super::change_queue::ChangeQueue;
 use super::locks::Locks;
 use super::moved_rows::Moves;
 use super::overlay::Overlay;
+use super::overlay::change_queue::ChangeQueue;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::statements::OpenStatements;
 use super::temporary::TemporaryChanges;

@@ -8,7 +8,7 @@ use alluvium_storage::Lsn;
 
 use super::{EngineTransaction, State, over};
 use crate::feed::{Captured, require_primary};
-use crate::transaction::change_queue::ChangeQueue;
+use crate::transaction::overlay::change_queue::ChangeQueue;
 use crate::transaction::own_trees::OwnTree;
 use crate::transaction::sink::PageSink;
 

@@ -18,6 +18,7 @@
 //!
 //! An open scan keeps the maps that it reads in memory even after they have been written out.
 
+pub(super) mod change_queue;
 mod layer;
 pub(super) mod reservations;
 

@@ -16,7 +16,7 @@ use futures::FutureExt;
 use super::World;
 use super::check::problems;
 use crate::feed::format::{Header, INLINE_BYTES, INLINE_DESCRIPTIONS};
-use crate::transaction::change_queue::{MAX_CHANGES, MAX_DESCRIPTION_BYTES};
+use crate::transaction::overlay::change_queue::{MAX_CHANGES, MAX_DESCRIPTION_BYTES};
 
 /// Changes, each with the number of its table and its bytes.
 type Changes = Vec<(usize, Vec<u8>)>;
