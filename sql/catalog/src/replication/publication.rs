@@ -1,7 +1,7 @@
 //! Publications, and the rules by which they cover tables.
 //!
 //! Each table or schema that a publication lists is a *member*, with a catalog row of its own. Such a row never changes, so DROP TABLE
-//! needs no lock on the publication. The version of every relation covers all publications and members, which keeps cached plans valid.
+//! needs no lock on the publication.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::stored::Definition;
 use crate::temporary::is_temporary_oid;
-use crate::{Catalog, Derived, Oid, ReplicaIdentity, Table};
+use crate::{Catalog, Oid, ReplicaIdentity, Table};
 
 /// A row of `pg_publication`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +52,6 @@ pub struct PublicationMember {
     pub columns: Option<Vec<usize>>,
     /// The row filter, in the form of a CHECK constraint. It uses only immutable built-in functions.
     pub filter: Option<Definition>,
-    /// The filter, bound when it is first needed.
-    #[serde(skip)]
-    pub program: Derived,
 }
 
 impl PublicationMember {

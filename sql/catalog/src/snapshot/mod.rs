@@ -79,8 +79,6 @@ pub struct Catalog {
     schema_names: SharedMap<Arc<str>, Oid>,
     /// Versions of what plans are made from.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
-    /// The XOR of the versions of all publications and their members.
-    publications_version: u64,
     /// The memory of each row.
     pub(super) charges: SharedMap<ObjectKey, Arc<super::snapshot::footprint::Charge>>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
@@ -179,7 +177,6 @@ impl Catalog {
         if key.database != 0 && key.database != self.database {
             return Ok(());
         }
-        self.toggle_publications_version(key);
         match value {
             Some(value) => {
                 self.insert_row(decode_row(key, value)?, value);
@@ -192,7 +189,6 @@ impl Catalog {
                 self.versions.remove(&(key.kind, key.oid));
             }
         }
-        self.toggle_publications_version(key);
         Ok(())
     }
 

@@ -21,8 +21,6 @@ pub struct RelationVersion {
     referencing: Vec<(Oid, Option<RowVersion>)>,
     /// Its descendants and ancestors.
     hierarchy: Option<u64>,
-    /// All publications: any of them may come to cover it or a descendant.
-    publications: u64,
 }
 
 /// The version of a row; `None` for kinds that no plan holds.
@@ -32,23 +30,10 @@ pub(crate) fn of_row(key: ObjectKey, value: &[u8]) -> Option<RowVersion> {
             key.kind,
             ObjectKind::Table | ObjectKind::View | ObjectKind::Statistics | ObjectKind::TextSearch | ObjectKind::Type
         ) || matches!(key.kind, ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast | ObjectKind::Collation);
-    (planned || is_of_publication(key)).then(|| [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(value)))
-}
-
-fn is_of_publication(key: ObjectKey) -> bool {
-    matches!(key.kind, ObjectKind::Publication | ObjectKind::PublicationMember)
+    planned.then(|| [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(value)))
 }
 
 impl Catalog {
-    /// Takes the version of a row out of that of all publications before the row changes, and puts it in afterwards.
-    pub(super) fn toggle_publications_version(&mut self, key: ObjectKey) {
-        if is_of_publication(key)
-            && let Some([version, _]) = self.row_version(key.kind, key.oid)
-        {
-            self.publications_version ^= version;
-        }
-    }
-
     /// Whether the transaction that reads this catalog has created, altered or dropped a table. Data derived from such a definition
     /// must not be shared, because a rollback leaves no trace in [`Catalog::version`].
     pub fn has_uncommitted_definition(&self, table: Oid) -> bool {
@@ -73,7 +58,6 @@ impl Catalog {
             statistics: row(ObjectKind::Statistics, oid),
             schema: schema.map(Box::from),
             hierarchy: self.hierarchy_version(oid),
-            publications: self.publications_version,
             referencing,
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{Derived, Oid, PG_CATALOG_OID, Publication, PublicationMember, Relation, Table};
+use alluvium_catalog::{Oid, PG_CATALOG_OID, Publication, PublicationMember, Relation, Table};
 use alluvium_syntax::ast::{Ident, ListChange, PublicationObject, PublicationTable};
 
 use super::options::{invalid, syntax_error};
@@ -54,7 +54,6 @@ pub(super) fn change(
         is_schema,
         columns: None,
         filter: None,
-        program: Derived::default(),
     };
     let mut new = Vec::new();
     for (table, clause) in &listed.tables {
