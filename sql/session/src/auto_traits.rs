@@ -35,6 +35,8 @@ const _: fn(&Server) = check_fields!(
     statements,
     exported_snapshots,
     copies,
+    subscription_host,
+    subscription_monitors,
     channels,
     engine,
     history,

@@ -56,6 +56,7 @@ mod format;
 mod monitoring;
 mod nested;
 mod notifications;
+mod replication;
 mod routines;
 mod runner;
 mod security;
@@ -90,6 +91,9 @@ pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;
+pub use replication::apply::{Applier, WorkerSession};
+pub use replication::subscriptions::progress::OriginProgress;
+pub use replication::subscriptions::{Publisher, RelationName, SubscriptionHost};
 pub use security::connect::ConnectionRequest;
 pub use statements::portal::{Fetched, RowSink, SchedulingClass};
 pub use statements::prepared::{Described, Prepared};
@@ -121,6 +125,8 @@ pub struct Server {
     statements: StatementStatistics,
     exported_snapshots: transactions::snapshots::ExportedSnapshots,
     copies: copy::progress::RunningCopies,
+    subscription_host: Option<Arc<dyn SubscriptionHost>>,
+    subscription_monitors: replication::subscriptions::status::Monitors,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -150,6 +156,8 @@ impl Server {
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
             copies: Default::default(),
+            subscription_host: None,
+            subscription_monitors: Default::default(),
             engine: None,
             history: None,
             defaults: Vec::new(),
@@ -272,6 +280,7 @@ impl Session {
         self.abort_transaction();
         self.drop_temporary_objects();
         self.context.instances.clear();
+        self.context.server.subscription_monitors.end_holds(self.context.activity.process);
         self.context.unlock_all();
         self.context.stop_listening_to_all();
         self.context.server.activity.leave(self.context.activity.process);

@@ -16,6 +16,7 @@ use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation, TableAnalyses,
 };
+use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
@@ -153,6 +154,11 @@ impl SessionFunctions for SessionContext {
             (F::PgLastWalReplayLsn | F::PgLastWalReceiveLsn | F::PgLastXactReplayTimestamp, [])
             | (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, []) => self.recovery_information(function),
             (F::PgCreateRestorePoint, [Datum::Text(name)]) => self.create_restore_point(name),
+            (F::AlluviumHold, [Datum::Text(name)]) => self.hold_subscription(name, None),
+            (F::AlluviumHold, [Datum::Text(name), Datum::PgLsn(until)]) => {
+                self.hold_subscription(name, Some(alluvium_storage::Lsn(*until)))
+            }
+            (F::AlluviumRelease, [Datum::Text(name)]) => self.release_subscription(name),
             (F::PgExportSnapshot, []) => self.export_snapshot(),
             (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
             (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
@@ -367,7 +373,7 @@ impl SessionContext {
         server.catalogs.sequences().nextval(&*server.store, catalog.counters(), &sequence, &mut session)
     }
 
-    fn setval(&self, oid: u32, position: SequencePosition) -> Result<i64> {
+    pub(crate) fn setval(&self, oid: u32, position: SequencePosition) -> Result<i64> {
         let (sequence, catalog) = (self.locked_sequence(oid)?, self.catalog()?);
         if is_temporary_oid(oid) {
             return self.changes.lock().temporary().sequences.setval(&sequence, position, &mut self.sequences.lock());
@@ -424,6 +430,18 @@ impl SystemInformation for SessionContext {
 
     fn is_replica_session(&self) -> bool {
         self.settings.lock().typed().is_replica_session
+    }
+
+    fn is_applying_change(&self) -> bool {
+        self.frames.is_apply()
+    }
+
+    fn subscriptions(&self) -> Result<Vec<SubscriptionStatus>> {
+        self.server.subscription_statuses()
+    }
+
+    fn is_subscription_detached(&self, subscription: u32) -> Result<bool> {
+        self.catalog()?.subscription(subscription).map_or(Ok(false), |found| self.server.is_detached(found))
     }
 
     fn trigger_depth(&self) -> i32 {

@@ -33,6 +33,10 @@ pub struct Subscription {
     pub synchronous_commit: String,
     /// The commit LSN of the source transaction that is to be skipped.
     pub skip_lsn: Option<u64>,
+    /// The number of tables that are copied at a time.
+    pub copy_jobs: u8,
+    /// The number of times that its list of tables was read. Like any other change, a new one restarts the worker.
+    pub refreshes: u64,
     /// Set by the session in the transaction that creates the subscription.
     pub home: Option<SubscriptionHome>,
 }
@@ -56,6 +60,11 @@ impl std::fmt::Debug for ConnectionString {
 }
 
 impl Subscription {
+    /// The name of the replication origin of the subscription with this OID.
+    pub fn origin_name(oid: Oid) -> String {
+        format!("pg_{oid}")
+    }
+
     /// Whether the primary of a branch must run it.
     pub fn runs_at(&self, here: &SubscriptionHome) -> bool {
         self.enabled && self.home.as_ref() == Some(here)

@@ -72,12 +72,6 @@ system_views! { "pg_catalog"
     6243 pg_parameter_acl = empty {
         oid: OID, parname: TEXT, paracl: TEXT_ARRAY
     }
-    6000 pg_replication_origin = empty {
-        roident: OID, roname: TEXT
-    }
-    12332 pg_replication_origin_status = empty {
-        local_id: OID, external_id: TEXT, remote_lsn: PG_LSN, local_lsn: PG_LSN
-    }
     12253 pg_stat_gssapi = empty {
         pid: INT4, gss_authenticated: BOOL, principal: TEXT, encrypted: BOOL
     }
@@ -107,21 +101,11 @@ system_views! { "pg_catalog"
         slot_name: TEXT, spill_txns: INT8, spill_count: INT8, spill_bytes: INT8, stream_txns: INT8,
         stream_count: INT8, stream_bytes: INT8, total_txns: INT8, total_bytes: INT8, stats_reset: TIMESTAMPTZ
     }
-    12244 pg_stat_subscription = empty {
-        subid: OID, subname: NAME, pid: INT4, relid: OID, received_lsn: PG_LSN, last_msg_send_time: TIMESTAMPTZ,
-        last_msg_receipt_time: TIMESTAMPTZ, latest_end_lsn: PG_LSN, latest_end_time: TIMESTAMPTZ
-    }
-    12336 pg_stat_subscription_stats = empty {
-        subid: OID, subname: NAME, apply_error_count: INT8, sync_error_count: INT8, stats_reset: TIMESTAMPTZ
-    }
     12275 pg_stat_user_functions = empty {
         funcid: OID, schemaname: NAME, funcname: NAME, calls: INT8, total_time: FLOAT8, self_time: FLOAT8
     }
     12280 pg_stat_xact_user_functions = empty {
         funcid: OID, schemaname: NAME, funcname: NAME, calls: INT8, total_time: FLOAT8, self_time: FLOAT8
-    }
-    6102 pg_subscription_rel = empty {
-        srsubid: OID, srrelid: OID, srsubstate: INTERNAL_CHAR, srsublsn: PG_LSN
     }
 }
 

@@ -77,6 +77,7 @@ impl SystemView {
                 | "pg_statistic_ext_data"
                 | "pg_user_mapping"
                 | "pg_largeobject"
+                | "pg_replication_origin_status"
         )
     }
 
@@ -154,6 +155,7 @@ static VIEWS: &[&[SystemView]] = &[
     privileges::VIEWS,
     policies::VIEWS,
     replication::definitions::VIEWS,
+    replication::subscriptions::VIEWS,
     triggers::VIEWS,
     statistics::VIEWS,
     extended_statistics::VIEWS,

@@ -16,7 +16,10 @@ use crate::transaction::DdlTransaction;
 use crate::{DdlContext, in_statement};
 
 /// The options that ALTER SUBSCRIPTION … SET takes.
-const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin"];
+const SETTABLE: &[&str] =
+    &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin", "copy_jobs"];
+/// Each job takes a thread here, and a sender and a slot at the source.
+const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
 const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "two_phase"];
 
@@ -119,6 +122,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
         disable_on_error: false,
         synchronous_commit: "off".to_owned(),
         skip_lsn: None,
+        copy_jobs: 2,
+        refreshes: 0,
         home: None,
     };
     set_options(&mut subscription, &options)?;
@@ -215,6 +220,11 @@ fn set_options(subscription: &mut Subscription, options: &Options) -> Result<()>
         if !subscription.local_origin_only && !origin.eq_ignore_ascii_case("any") {
             return Err(invalid(format!("unrecognized origin value: \"{origin}\"")));
         }
+    }
+    if let Some(jobs) = options.text("copy_jobs")? {
+        let jobs = jobs.parse::<u8>().ok().filter(|jobs| (1..=MAX_COPY_JOBS).contains(jobs));
+        subscription.copy_jobs =
+            jobs.ok_or_else(|| invalid(format!("copy_jobs must be between 1 and {MAX_COPY_JOBS}")))?;
     }
     // Dumps of PostgreSQL 18 have this value.
     let is_parallel = matches!(options.text("streaming"), Ok(Some(mode)) if mode.eq_ignore_ascii_case("parallel"));

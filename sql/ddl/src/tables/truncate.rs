@@ -56,7 +56,10 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
     }
     // Nothing can refer to the rows of an empty table.
     if !is_refill {
-        add_referencing(work, &mut tables, statement.cascade)?;
+        // A subscription checks no foreign keys, and leaves out a table whose initial copy is newer than the TRUNCATE.
+        if !work.context.eval.session.system_information().is_applying_change() {
+            add_referencing(work, &mut tables, statement.cascade)?;
+        }
         work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
         work.capture_truncate(&tables, statement)?;
     }

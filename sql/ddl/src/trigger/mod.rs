@@ -189,6 +189,12 @@ impl DdlTransaction<'_> {
     pub(super) fn fire_truncate_triggers(&mut self, tables: &[Oid], timing: TriggerTiming) -> Result<()> {
         for oid in tables {
             let Some(table) = self.catalog.table(*oid).cloned() else { continue };
+            let session = self.context.eval.session.clone();
+            // A subscription truncates the tables of several owners in one statement.
+            if session.system_information().is_applying_change() {
+                session.as_owner(table.owner, &mut || self.fire_truncate_triggers(&[*oid], timing))?;
+                continue;
+            }
             let event = TriggerEvent::Truncate;
             for planned in alluvium_planner::plan_triggers(&table, &[event], &[], &self.plan_context())? {
                 let trigger = &table.triggers[planned.position];

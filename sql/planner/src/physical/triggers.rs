@@ -22,6 +22,8 @@ pub fn plan_triggers(
         return Ok(planned);
     }
     let in_replica = context.eval.session.system_information().is_replica_session();
+    // A subscription applies rows, not statements.
+    let rows_only = context.eval.session.system_information().is_applying_change();
     // A BEFORE trigger may change any column, and so every generated one.
     let may_change_any = table.triggers.iter().any(|trigger| {
         trigger.for_each_row
@@ -36,6 +38,7 @@ pub fn plan_triggers(
     for &event in events {
         let fires = |trigger: &Trigger| {
             trigger.firing.fires(in_replica)
+                && (trigger.for_each_row || !rows_only)
                 && trigger.events.contains(&event)
                 && (event != TriggerEvent::Update
                     || trigger.columns.is_empty()

@@ -146,7 +146,7 @@ impl Session {
     /// An empty table that no other session uses is given new trees, as TRUNCATE does: trees of this transaction
     /// are loaded in bulk, without holding all rows in memory until the commit. Whether it was done; when not,
     /// the rows go the way of INSERT.
-    fn give_new_trees(&mut self, table: &Arc<Table>) -> Result<bool> {
+    pub(crate) fn give_new_trees(&mut self, table: &Arc<Table>) -> Result<bool> {
         let transaction = self.transaction()?.clone();
         let catalog = self.context.catalog()?;
         if transaction.is_own_tree(table.tree)

@@ -68,7 +68,9 @@ impl Nested<'_> {
                 let tag = runner.create_table_as_execute(create, &named.prepared, &values)?;
                 return Ok(NestedRows::done(row_count(&tag)));
             }
-            Statement::Ddl(ddl) => return self.run_ddl(ddl, parsed, parameters),
+            Statement::Ddl(ddl) => {
+                return runner.with_subscription_steps(ddl, true, || self.run_ddl(ddl, parsed, parameters));
+            }
             Statement::Lock(_)
             | Statement::SetConstraints { .. }
             | Statement::Listen(_)

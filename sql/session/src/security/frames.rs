@@ -36,6 +36,8 @@ pub(crate) enum FrameKind {
     Routine(Option<FrameRole>),
     /// A trigger or a referential action.
     Trigger(RunningTrigger),
+    /// A statement that applies a change of a subscription. The routines that it calls are ordinary ones.
+    Apply,
     /// The event triggers of one event.
     EventTrigger(RunningEvent),
     /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
@@ -53,6 +55,7 @@ struct FrameState {
     /// `None`: the role of the settings.
     role: Option<FrameRole>,
     in_definer: bool,
+    is_apply: bool,
     /// The position of the innermost restricted frame.
     restriction: Option<usize>,
     is_confined: bool,
@@ -91,6 +94,11 @@ impl Frames {
     /// Whether a SECURITY DEFINER routine is running.
     pub fn in_definer(&self) -> bool {
         self.read(|state| state.in_definer)
+    }
+
+    /// Whether the top frame is a [`FrameKind::Apply`].
+    pub fn is_apply(&self) -> bool {
+        self.read(|state| state.is_apply)
     }
 
     /// Whether a security-restricted operation is running.
@@ -187,7 +195,9 @@ impl SessionContext {
         let (position, caller) = (stack.len(), stack.last());
         let mut state = caller.map(|frame| frame.state.clone()).unwrap_or_default();
         let (outer_transition, mut trigger, mut hides_cursors) = (state.transition, None, false);
+        state.is_apply = matches!(kind, FrameKind::Apply);
         let role = match kind {
+            FrameKind::Apply => None,
             FrameKind::Routine(definer) => {
                 state.in_definer |= definer.is_some();
                 // Only the function of a trigger knows its transition tables, not the routines that it calls.

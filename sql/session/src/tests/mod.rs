@@ -48,7 +48,7 @@ fn connect_as(server: &Arc<Server>, user: &str) -> Session {
 }
 
 /// Runs a Query message: its rows, then its last tag; or the SQLSTATE of its error.
-fn query(session: &mut Session, text: &str) -> String {
+pub(crate) fn query(session: &mut Session, text: &str) -> String {
     let run = |session: &mut Session| -> Result<String> {
         let mut lines = Lines::default();
         let mut last = String::new();

@@ -82,6 +82,11 @@ impl Runner {
     pub(crate) fn defer(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
         // A check evaluates expressions of the table's owner.
         self.context.require_unrestricted("fire deferred trigger")?;
+        self.defer_plain(add)
+    }
+
+    /// [`Runner::defer`] for keys whose check evaluates no expression.
+    fn defer_plain(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
         // The commit has work to do.
         self.context.note_work(true, false);
         let keys = self.context.deferred().keys.take();
@@ -97,7 +102,10 @@ impl Runner {
         while let Some((index, key)) = keys.next_unique()? {
             let found = self.context.catalog()?.index_by_oid(index).and_then(|found| found.index);
             let Some(found) = found else { continue };
-            if !self.context.deferred().defers(found.constraint_oid, found.deferral) {
+            if found.deferral.is_deferrable() && found.is_plain() && self.context.frames.is_apply() {
+                // The stream does not tell where the source's statements end.
+                self.defer_plain(|deferred| deferred.push_unique(index, key))?;
+            } else if !self.context.deferred().defers(found.constraint_oid, found.deferral) {
                 at_once.push_unique(index, key)?;
             } else if self.context.frames.is_confined() {
                 undeferrable.get_or_insert_with(|| self.no_keys()).push_unique(index, key)?;

@@ -144,8 +144,11 @@ impl Session {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
+                let is_in_block = self.is_in_block(parsed);
                 let run = |session: &mut Self| {
-                    session.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))
+                    let runner = session.runner()?;
+                    let execute = || runner.run_command(parsed).map_err(|error| in_source(error, &parsed.source));
+                    runner.with_subscription_steps(statement, is_in_block, execute)
                 };
                 let tag = if begins_with_lock(statement) { self.attempt(run) } else { run(self) };
                 done(&tag?)

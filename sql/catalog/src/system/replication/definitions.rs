@@ -100,9 +100,10 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
     let shows_connection = !catalog.is_past() && catalog.is_superuser(context.information().current_role());
     for found in catalog.subscriptions() {
+        let enabled = found.enabled && !context.information().is_subscription_detached(found.oid)?;
         row!(rows,
             oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
-            subname: &found.name, subowner: found.owner, subenabled: found.enabled, subbinary: found.binary,
+            subname: &found.name, subowner: found.owner, subenabled: enabled, subbinary: found.binary,
             substream: found.streaming, subtwophasestate: "d", subdisableonerr: found.disable_on_error,
             subconninfo: if shows_connection { found.connection.0.as_str() } else { "" },
             subslotname: found.slot_name.as_ref(), subsynccommit: &found.synchronous_commit,

@@ -1,3 +1,4 @@
 //! The system views of logical replication.
 
 pub(super) mod definitions;
+pub(super) mod subscriptions;

@@ -172,7 +172,9 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
-        if column.identity.is_some_and(|identity| identity.always) {
+        if column.identity.is_some_and(|identity| identity.always)
+            && !self.context.eval.session.system_information().is_applying_change()
+        {
             let error = SqlError::new(
                 SqlState::GENERATED_ALWAYS,
                 format!("column \"{}\" can only be updated to DEFAULT", column.name),

@@ -60,12 +60,17 @@ impl Runner {
         {
             return Ok(prepared);
         }
-        let parsed =
-            alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
+        let parsed = parse_internal(text)?;
         let prepared =
             Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
         self.context.keep_known(text, &types, true, &prepared);
         Ok(prepared)
+    }
+
+    /// [`Runner::prepare_unchecked`] for a statement whose plan no other session may use.
+    pub fn prepare_private(&self, text: &str, types: &[DataType]) -> Result<Prepared> {
+        let hints: Vec<_> = types.iter().copied().map(Some).collect();
+        self.prepare_as(parse_internal(text)?, &hints, None, true)
     }
 
     fn scan_methods(&self) -> ScanMethods {
@@ -283,6 +288,10 @@ impl Runner {
         )
         .map(Arc::new)
     }
+}
+
+fn parse_internal(text: &str) -> Result<ParsedStatement> {
+    alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))
 }
 
 /// The column names and types as described to the client.

@@ -77,6 +77,18 @@ pub trait SystemInformation: Send + Sync {
     fn is_replica_session(&self) -> bool {
         false
     }
+    /// Whether the running statement applies a change of a subscription. False in the routines that it calls.
+    fn is_applying_change(&self) -> bool {
+        false
+    }
+    /// The committed subscriptions of all databases.
+    fn subscriptions(&self) -> Result<Vec<super::subscription_status::SubscriptionStatus>> {
+        Ok(Vec::new())
+    }
+    /// Whether a subscription belongs to another branch or store.
+    fn is_subscription_detached(&self, subscription: Oid) -> Result<bool> {
+        Ok(false)
+    }
     /// The number of triggers that are running, one inside the other.
     fn trigger_depth(&self) -> i32 {
         0

@@ -9,4 +9,5 @@ pub(crate) mod locator;
 pub(crate) mod privileges;
 pub(crate) mod session;
 pub(crate) mod session_function;
+pub mod subscription_status;
 pub(crate) mod trigger;

@@ -75,6 +75,8 @@ session_functions! {
     PgConversionIsVisible "pg_conversion_is_visible",
     PgCurrentWalFlushLsn "pg_current_wal_flush_lsn",
     PgCurrentWalInsertLsn "pg_current_wal_insert_lsn",
+    AlluviumHold "alluvium_hold",
+    AlluviumRelease "alluvium_release",
     PgCreateRestorePoint "pg_create_restore_point",
     PgCurrentWalLsn "pg_current_wal_lsn",
     PgCurrentXactId "pg_current_xact_id",

@@ -1,0 +1,140 @@
+//! The progress of subscriptions. Each has one replication origin, whose number is the subscription's OID.
+
+use alluvium_base::error::Result;
+use alluvium_storage::Lsn;
+use alluvium_types::functions::system::subscription_status::{SubscriptionStatus, TableState};
+use alluvium_types::{Datum, Interval};
+
+use crate::Subscription;
+use crate::system::SystemContext;
+use crate::system::rows::{Rows, row, system_views};
+
+system_views! {
+    "pg_catalog"
+    6000 pg_replication_origin = pg_replication_origin {
+        roident: OID, roname: TEXT
+    }
+    12332 pg_replication_origin_status = pg_replication_origin_status {
+        local_id: OID, external_id: TEXT, remote_lsn: PG_LSN, local_lsn: PG_LSN
+    }
+    12244 pg_stat_subscription = pg_stat_subscription {
+        subid: OID, subname: NAME, pid: INT4, relid: OID, received_lsn: PG_LSN, last_msg_send_time: TIMESTAMPTZ,
+        last_msg_receipt_time: TIMESTAMPTZ, latest_end_lsn: PG_LSN, latest_end_time: TIMESTAMPTZ
+    }
+    12336 pg_stat_subscription_stats = pg_stat_subscription_stats {
+        subid: OID, subname: NAME, apply_error_count: INT8, sync_error_count: INT8, stats_reset: TIMESTAMPTZ
+    }
+    6102 pg_subscription_rel = pg_subscription_rel {
+        srsubid: OID, srrelid: OID, srsubstate: INTERNAL_CHAR, srsublsn: PG_LSN
+    }
+    12920 alluvium_subscriptions = alluvium_subscriptions {
+        subid: OID, subname: NAME, state: TEXT, received_lsn: PG_LSN, applied_lsn: PG_LSN, lag: INTERVAL,
+        transactions: INT8, missing_rows: INT8, errors: INT8, error_time: TIMESTAMPTZ, error_code: TEXT,
+        error_message: TEXT, error_detail: TEXT, error_table: TEXT, error_key: TEXT, error_lsn: PG_LSN
+    }
+    12921 alluvium_subscription_tables = alluvium_subscription_tables {
+        subid: OID, subname: NAME, relid: OID, schemaname: NAME, tablename: NAME, state: TEXT, copied_rows: INT8,
+        copied_bytes: INT8
+    }
+}
+
+fn lsn(position: Lsn) -> Datum {
+    Datum::PgLsn(position.0)
+}
+
+fn of_database(context: &SystemContext<'_>) -> Result<Vec<SubscriptionStatus>> {
+    let mut all = context.information().subscriptions()?;
+    all.retain(|status| status.database == context.catalog.database_oid());
+    Ok(all)
+}
+
+fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for subscription in context.catalog.subscriptions() {
+        row!(rows, roident: subscription.oid, roname: Subscription::origin_name(subscription.oid));
+    }
+    Ok(())
+}
+
+fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for status in context.information().subscriptions()? {
+        let Some(applied) = status.applied_lsn else { continue };
+        row!(rows, local_id: status.oid, external_id: Subscription::origin_name(status.oid), remote_lsn: lsn(applied),
+            local_lsn: lsn(status.worker.local_lsn));
+    }
+    Ok(())
+}
+
+fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for SubscriptionStatus { oid, name, worker, tables, .. } in context.information().subscriptions()? {
+        match worker.process.zip(worker.received) {
+            Some((process, last)) => row!(rows, subid: oid, subname: &name, pid: process.cast_signed(),
+                received_lsn: lsn(last.lsn), last_msg_send_time: Datum::Timestamptz(last.sent_us),
+                last_msg_receipt_time: Datum::Timestamptz(last.received_us), latest_end_lsn: lsn(last.lsn),
+                latest_end_time: Datum::Timestamptz(last.sent_us)),
+            None => row!(rows, subid: oid, subname: &name, pid: worker.process.map(u32::cast_signed)),
+        }
+        for table in tables {
+            if let TableState::Copying(process) = table.state {
+                row!(rows, subid: oid, subname: &name, pid: process.cast_signed(), relid: table.oid);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn pg_stat_subscription_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for SubscriptionStatus { oid, name, worker, .. } in context.information().subscriptions()? {
+        row!(rows, subid: oid, subname: name, apply_error_count: worker.apply_errors.cast_signed(),
+            sync_error_count: worker.copy_errors.cast_signed());
+    }
+    Ok(())
+}
+
+fn pg_subscription_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for status in of_database(context)? {
+        for table in &status.tables {
+            let (state, snapshot) = match table.state {
+                TableState::Waiting => ("i", None),
+                TableState::Copying(_) => ("d", None),
+                TableState::Ready(snapshot) => ("r", (snapshot != Lsn::ZERO).then_some(snapshot)),
+            };
+            row!(rows, srsubid: status.oid, srrelid: table.oid, srsubstate: state, srsublsn: snapshot.map(lsn));
+        }
+    }
+    Ok(())
+}
+
+fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let is_superuser = context.catalog.is_superuser(context.information().current_role());
+    for SubscriptionStatus { oid, name, state, applied_lsn, lag_us, worker, .. } in of_database(context)? {
+        let (last, error_us) = worker.last_error.unzip();
+        let (last, shown) = (last.as_ref(), last.as_ref().filter(|_| is_superuser));
+        row!(rows, subid: oid, subname: name, state: state.as_str(),
+            received_lsn: worker.received.map(|receipt| lsn(receipt.lsn)), applied_lsn: applied_lsn.map(lsn),
+            lag: lag_us.map(|microseconds| Datum::Interval(Interval { months: 0, days: 0, microseconds }.into())),
+            transactions: worker.transactions.cast_signed(), missing_rows: worker.missing_rows.cast_signed(),
+            errors: (worker.apply_errors + worker.copy_errors).cast_signed(),
+            error_time: error_us.map(Datum::Timestamptz), error_code: last.map(|last| last.error.code()),
+            error_message: shown.map(|last| last.error.message()),
+            error_detail: shown.and_then(|last| last.error.fields().detail.as_ref()),
+            error_table: last.and_then(|last| last.table.as_ref()), error_key: shown.and_then(|last| last.key.as_ref()),
+            error_lsn: last.and_then(|last| last.lsn).map(lsn));
+    }
+    Ok(())
+}
+
+fn alluvium_subscription_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for status in of_database(context)? {
+        for table in &status.tables {
+            let state = match table.state {
+                TableState::Waiting => "waiting",
+                TableState::Copying(_) => "copying",
+                TableState::Ready(_) => "ready",
+            };
+            row!(rows, subid: status.oid, subname: &status.name, relid: table.oid, schemaname: &table.schema,
+                tablename: &table.name, state: state, copied_rows: table.copied_rows.cast_signed(),
+                copied_bytes: table.copied_bytes.cast_signed());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! [`Relations`]: the tables that the source has described on one connection, with the writers of their local tables.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_decoding::protocol::{Relation, Value};
+use alluvium_storage::Lsn;
+use hashbrown::HashMap;
+
+use super::target::{Target, local_table, lock_table, without_children};
+use super::violation;
+use super::writer::{RowChange, TableWriter};
+use crate::replication::subscriptions::RelationName;
+use crate::replication::subscriptions::progress::Copied;
+use crate::runner::Runner;
+use crate::security::frames::FrameKind;
+
+/// The memory of all descriptions. Beyond it the connection fails, and the next one begins without any.
+pub(super) const MAX_DESCRIPTION_BYTES: usize = 32 << 20;
+/// The prepared statements of all tables. Beyond it they are prepared anew.
+pub(super) const MAX_STATEMENTS: usize = 1024;
+/// The part of a value that a message shows.
+const SHOWN_BYTES: usize = 64;
+
+struct SourceTable {
+    name: RelationName,
+    columns: Vec<String>,
+    /// The fields of the replica identity.
+    identity: Vec<usize>,
+    writer: Option<TableWriter>,
+}
+
+impl SourceTable {
+    fn bytes(&self) -> usize {
+        let names = self.columns.iter().chain([&self.name.schema, &self.name.name]);
+        size_of::<Self>() + names.map(|name| size_of::<String>() + name.len()).sum::<usize>()
+    }
+
+    /// The writer of the local table, which is locked.
+    fn open(&mut self, runner: &Runner, oid: Oid, epoch: u64) -> Result<&mut TableWriter> {
+        if self.writer.as_ref().is_none_or(|writer| writer.epoch != epoch) {
+            let table = lock_table(runner, oid, &self.name)?;
+            match &mut self.writer {
+                Some(writer) if Arc::ptr_eq(&writer.target.table, &table) => writer.epoch = epoch,
+                stale => {
+                    let target = Target::new(table, &self.name, &self.columns, &self.identity)?;
+                    *stale = Some(TableWriter::new(target, epoch));
+                }
+            }
+        }
+        Ok(self.writer.as_mut().expect("it was made above"))
+    }
+
+    /// The identity of a row as text.
+    fn key_of(&self, row: &[Value<'_>]) -> Option<String> {
+        let shown = |field: &usize| match row.get(*field) {
+            Some(Value::Text(bytes)) => {
+                let text = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]).replace('\0', "");
+                if bytes.len() > SHOWN_BYTES { text + "..." } else { text }
+            }
+            _ => "null".to_owned(),
+        };
+        let names: Vec<&str> = self.identity.iter().map(|field| self.columns[*field].as_str()).collect();
+        let values: Vec<String> = self.identity.iter().map(shown).collect();
+        (!names.is_empty()).then(|| format!("({})=({})", names.join(", "), values.join(", ")))
+    }
+}
+
+/// The tables of a subscription.
+#[derive(Default)]
+struct Subscribed(BTreeMap<Oid, Option<Copied>>);
+
+impl Subscribed {
+    /// Whether a commit applies to a table: the table is subscribed, and its copy does not hold the commit.
+    fn applies(&self, table: Oid, commit: Lsn) -> bool {
+        matches!(self.0.get(&table), Some(Some(copied)) if commit >= copied.snapshot)
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Relations {
+    subscribed: Subscribed,
+    /// By the source's OID.
+    described: HashMap<u32, SourceTable>,
+    described_bytes: usize,
+    /// The statements that have been prepared since all writers were last dropped.
+    pub statements: usize,
+    /// See [`TableWriter::epoch`].
+    epoch: u64,
+    /// The catalog of the epoch.
+    catalog: Option<Arc<Catalog>>,
+}
+
+impl Relations {
+    pub fn new(tables: BTreeMap<Oid, Option<Copied>>) -> Self {
+        Self { subscribed: Subscribed(tables), ..Self::default() }
+    }
+
+    pub fn describe(&mut self, relation: &Relation<'_>) -> Result<()> {
+        let schema = if relation.schema.is_empty() { "pg_catalog" } else { relation.schema };
+        let table = SourceTable {
+            name: RelationName { schema: schema.to_owned(), name: relation.name.to_owned() },
+            columns: relation.columns.iter().map(|column| column.name.to_owned()).collect(),
+            identity: (0..relation.columns.len()).filter(|field| relation.columns[*field].is_key).collect(),
+            writer: None,
+        };
+        self.described_bytes += table.bytes();
+        self.described_bytes -= self.described.insert(relation.oid, table).map_or(0, |replaced| replaced.bytes());
+        if self.described_bytes > MAX_DESCRIPTION_BYTES {
+            let message = format!("the publisher's descriptions of tables exceed {MAX_DESCRIPTION_BYTES} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(())
+    }
+
+    /// Notes that the locks of the tables have been released.
+    pub fn end_transaction(&mut self) {
+        self.catalog = None;
+    }
+
+    /// Applies a change of the source transaction that commits at `commit`. False if its row is missing.
+    pub fn write(&mut self, runner: &Runner, relation: u32, change: RowChange<'_>, commit: Lsn) -> Result<bool> {
+        let catalog = runner.context.catalog()?;
+        if self.catalog.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &catalog)) {
+            (self.epoch, self.catalog) = (self.epoch + 1, Some(catalog.clone()));
+        }
+        if self.statements >= MAX_STATEMENTS {
+            self.described.values_mut().for_each(|table| table.writer = None);
+            self.statements = 0;
+        }
+        let table = self.described.get_mut(&relation).ok_or_else(|| undescribed(relation))?;
+        if change.rows().iter().any(|row| row.len() != table.columns.len()) {
+            return Err(violation("a row has the wrong number of columns"));
+        }
+        let oid = match &table.writer {
+            Some(writer) if writer.epoch == self.epoch => writer.target.table.oid,
+            _ => local_table(&catalog, &table.name)?.oid,
+        };
+        if !self.subscribed.applies(oid, commit) {
+            return Ok(true);
+        }
+        let writer = table.open(runner, oid, self.epoch)?;
+        let _owner = runner.context.enter(writer.target.owner_frame(&catalog));
+        let _apply = runner.context.enter(FrameKind::Apply);
+        let prepared = writer.statement_count();
+        let is_found = writer.write(runner, change)?;
+        self.statements += writer.statement_count() - prepared;
+        Ok(is_found)
+    }
+
+    /// Applies a TRUNCATE. The source names every table that a CASCADE has reached.
+    pub fn truncate(&self, runner: &Runner, relations: &[u32], restart_identity: bool, commit: Lsn) -> Result<()> {
+        let mut names = BTreeMap::new();
+        for relation in relations {
+            runner.context.interrupt.check()?;
+            let name = &self.described.get(relation).ok_or_else(|| undescribed(*relation))?.name;
+            let oid = local_table(&*runner.context.catalog()?, name)?.oid;
+            if self.subscribed.applies(oid, commit) {
+                names.insert(oid, without_children(&*lock_table(runner, oid, name)?, name));
+            }
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+        let identity = if restart_identity { "RESTART" } else { "CONTINUE" };
+        let text = format!("TRUNCATE {} {identity} IDENTITY", Vec::from_iter(names.into_values()).join(", "));
+        let _apply = runner.context.enter(FrameKind::Apply);
+        alluvium_syntax::parse(&text)?.iter().try_for_each(|parsed| runner.run_command(parsed).map(drop))
+    }
+
+    /// The table and the key of a change, for a message.
+    pub fn place_of(&self, relation: u32, change: RowChange<'_>) -> (Option<String>, Option<String>) {
+        let table = self.described.get(&relation);
+        let key = table.and_then(|table| table.key_of(change.rows()[0]));
+        (table.map(|table| table.name.to_string()), key)
+    }
+}
+
+fn undescribed(relation: u32) -> SqlError {
+    violation(format_args!("relation {relation} has not been described"))
+}

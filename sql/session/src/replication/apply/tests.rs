@@ -1,0 +1,134 @@
+//! The applier on messages that are made by hand, including those that no honest source sends.
+
+use std::sync::Arc;
+
+use alluvium_base::interrupt::Interrupt;
+use alluvium_decoding::protocol::{Column, Message, OldRow, Relation, ReplicaIdentity, Value};
+use alluvium_storage::Lsn;
+use alluvium_types::functions::system::subscription_status::SubscriptionError;
+
+use super::relations::{MAX_DESCRIPTION_BYTES, MAX_STATEMENTS};
+use super::{Applier, WorkerSession};
+use crate::replication::subscriptions::progress::{Copied, OriginProgress};
+use crate::tests::query;
+use crate::{Session, testing};
+
+/// A subscription `s` to a table `t`, which was copied at position 20. The source calls the table 1.
+struct World {
+    applier: Applier,
+    client: Session,
+    _temporary: tempfile::TempDir,
+}
+
+impl World {
+    fn new() -> Self {
+        let temporary = tempfile::tempdir().unwrap();
+        let server = testing::server(temporary.path());
+        let mut client = testing::connect(&server);
+        query(&mut client, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int)");
+        query(&mut client, &create("s"));
+        let catalog = client.context.catalog().unwrap();
+        let table = catalog.relation(Some("public"), "t", &[]).unwrap().oid();
+        let open = || {
+            let interrupt = Arc::new(Interrupt::of_process(server.activity.next_process()));
+            WorkerSession::open(&server, catalog.subscription_by_name("s").unwrap(), &interrupt).unwrap()
+        };
+        let (mut first, copied) = (open(), Copied { snapshot: Lsn(20), rows: 0, bytes: 0 });
+        first.with_progress(|rows| rows.put_table(table, Some(copied))).unwrap();
+        first.start_at(OriginProgress { system: 1, lsn: Lsn(10), last_commit: Lsn::ZERO }).unwrap();
+        let mut world = Self { applier: Applier::new(open()).unwrap(), client, _temporary: temporary };
+        world.send(&[relation(1, "t")]).unwrap();
+        world
+    }
+
+    fn send(&mut self, messages: &[Message<'_>]) -> Result<(), SubscriptionError> {
+        for message in messages {
+            if let Message::Begin { commit_lsn, .. } = message {
+                assert!(self.applier.admit(*commit_lsn, 0)?);
+            }
+            self.applier.apply(message)?;
+        }
+        Ok(())
+    }
+}
+
+fn create(name: &str) -> String {
+    format!("CREATE SUBSCRIPTION {name} CONNECTION '' PUBLICATION p WITH (connect = false)")
+}
+
+fn relation(oid: u32, name: &str) -> Message<'_> {
+    let columns = vec![Column { is_key: true, name: "id", type_oid: 23, type_modifier: -1 }];
+    Message::Relation(Relation { oid, schema: "public", name, identity: ReplicaIdentity::Default, columns })
+}
+
+fn begin(lsn: u64) -> Message<'static> {
+    Message::Begin { commit_lsn: Lsn(lsn), time_us: 0, xid: 1 }
+}
+
+fn commit(lsn: u64) -> Message<'static> {
+    Message::Commit { commit_lsn: Lsn(lsn), end_lsn: Lsn(lsn + 1), time_us: 0 }
+}
+
+fn insert(relation: u32, id: &str) -> Message<'_> {
+    Message::Insert { relation, new: vec![Value::Text(id.as_bytes())] }
+}
+
+#[test]
+fn only_changes_after_the_copy_of_a_subscribed_table_commit_with_the_origin() {
+    let mut world = World::new();
+    let version = world.client.context.server.store.catalog_version();
+    world.send(&[begin(19), insert(1, "19"), commit(19), begin(20), insert(1, "20")]).unwrap();
+    world.send(&[relation(2, "other"), insert(2, "1"), commit(20)]).unwrap();
+    let state = "SELECT (SELECT sum(id) FROM t), (SELECT count(*) FROM other), applied_lsn FROM alluvium_subscriptions";
+    assert_eq!(query(&mut world.client, state), "NULL|0|0/A SELECT 1");
+    world.applier.commit().unwrap();
+    assert_eq!(query(&mut world.client, state), "20|0|0/15 SELECT 1");
+    assert_eq!(world.client.context.server.store.catalog_version(), version);
+}
+
+#[test]
+fn nothing_commits_after_the_subscription_has_changed() {
+    let mut world = World::new();
+    world.send(&[begin(20), insert(1, "1"), commit(20)]).unwrap();
+    assert_eq!(query(&mut world.client, "DROP SUBSCRIPTION s"), "DROP SUBSCRIPTION");
+    assert_eq!(world.applier.commit().unwrap_err().code(), "57P01");
+}
+
+#[test]
+fn a_hostile_stream_is_refused() {
+    let row = |new| Message::Insert { relation: 1, new };
+    let long = "x".repeat(MAX_DESCRIPTION_BYTES / 2);
+    let cases = [
+        (vec![insert(1, "1")], "08P01"),
+        (vec![commit(20)], "08P01"),
+        (vec![begin(20), begin(21)], "08P01"),
+        (vec![begin(20), commit(21)], "08P01"),
+        (vec![begin(20), commit(20), begin(20)], "08P01"),
+        (vec![begin(20), insert(2, "1")], "08P01"),
+        (vec![begin(20), row(vec![])], "08P01"),
+        (vec![begin(20), row(vec![Value::Unchanged])], "08P01"),
+        (vec![begin(20), row(vec![Value::Binary(b"1")])], "08P01"),
+        (vec![begin(20), row(vec![Value::Text(b"\xff")])], "08P01"),
+        (vec![begin(20), Message::Delete { relation: 1, old: OldRow::Key(vec![]) }], "08P01"),
+        (vec![begin(20), insert(1, "one")], "22P02"),
+        (vec![begin(20), relation(2, "t\"; DROP TABLE t; --"), insert(2, "1")], "42P01"),
+        (vec![begin(20), relation(2, "t_pkey"), insert(2, "1")], "42809"),
+        (vec![relation(2, &long), relation(3, &long)], "54000"),
+    ];
+    for (number, (messages, code)) in cases.into_iter().enumerate() {
+        assert_eq!(World::new().send(&messages).unwrap_err().error.code(), code, "case {number}");
+    }
+}
+
+#[test]
+fn statements_subscriptions_and_jobs_are_bounded() {
+    let mut world = World::new();
+    world.send(&[begin(20)]).unwrap();
+    for oid in 0..=MAX_STATEMENTS as u32 {
+        world.send(&[relation(oid, "t"), insert(oid, &oid.to_string())]).unwrap();
+    }
+    assert_eq!(world.applier.relations.statements, 1);
+    let refused = (2..99).find(|number| query(&mut world.client, &create(&format!("s{number}"))) == "53400");
+    assert_eq!(refused, Some(65));
+    assert_eq!(query(&mut world.client, "ALTER SUBSCRIPTION s SET (copy_jobs = 17)"), "22023");
+}

@@ -1,0 +1,4 @@
+//! Logical replication in sessions.
+
+pub(crate) mod apply;
+pub(crate) mod subscriptions;

@@ -1,0 +1,211 @@
+//! The steps of CREATE, ALTER and DROP SUBSCRIPTION that follow the change of the catalog, in its transaction and under its lock.
+//! A step at the source cannot be undone, so it comes last.
+
+use std::collections::BTreeSet;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::{Oid, Relation, Subscription};
+use alluvium_ddl::{SubscriptionSteps, update_subscription};
+use alluvium_storage::Lsn;
+use alluvium_syntax::ast::{Ddl, ObjectAddress, ObjectKind, SubscriptionAction};
+
+use super::Publisher;
+use super::progress::Copied;
+use crate::Severity;
+use crate::replication::apply::local_table;
+use crate::runner::Runner;
+
+/// The subscriptions of a branch. Each has a thread, and more during its initial copy.
+const MAX_SUBSCRIPTIONS: usize = 64;
+
+impl Runner {
+    /// Runs DDL with `execute`, and then the further steps if it is about a subscription.
+    pub(crate) fn with_subscription_steps<T>(
+        &self,
+        statement: &Ddl,
+        is_in_block: bool,
+        execute: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let (name, action) = match statement {
+            Ddl::CreateSubscription(create) => (&create.name.name, None),
+            Ddl::AlterSubscription(alter) => (&alter.name.name, Some(&alter.action)),
+            Ddl::Drop(drop)
+                if drop.kind == ObjectKind::Subscription
+                    && let [ObjectAddress::Name(name)] = &drop.objects[..] =>
+            {
+                return self.drop_subscription(&name.name, is_in_block, execute);
+            }
+            _ => return execute(),
+        };
+        let result = execute()?;
+        // An event trigger may have renamed or dropped it.
+        let lost = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"));
+        let mut subscription =
+            Subscription::clone(self.context.catalog()?.subscription_by_name(name).ok_or_else(lost)?);
+        match action {
+            None => self.admit_subscription(&mut subscription)?,
+            Some(SubscriptionAction::Connection(_)) => self.check_connection(&subscription)?,
+            Some(SubscriptionAction::Enable(true)) => self.adopt_subscription(&mut subscription)?,
+            Some(SubscriptionAction::Skip(_)) => self.check_skip(&subscription)?,
+            Some(SubscriptionAction::RefreshSequences) => self.refresh_sequences(&subscription)?,
+            Some(_) => {}
+        }
+        let steps = SubscriptionSteps::of(statement)?;
+        subscription.refreshes += u64::from(steps.refresh);
+        self.with_ddl(|context| {
+            update_subscription(subscription.oid, context, |stored| stored.clone_from(&subscription))
+        })?;
+        if steps.refresh {
+            let mut publisher = self.connect_to_publisher(&subscription)?;
+            self.refresh_tables(&subscription, &mut *publisher, steps.copy_data)?;
+            if steps.create_slot
+                && let Some(slot) = &subscription.slot_name
+            {
+                let origin = publisher.create_slot(slot)?;
+                self.with_progress(subscription.oid, |rows| rows.put_origin(origin))?;
+                self.report_slot("created", slot);
+            }
+        }
+        Ok(result)
+    }
+
+    fn admit_subscription(&self, subscription: &mut Subscription) -> Result<()> {
+        if self.context.catalog()?.subscriptions().count() > MAX_SUBSCRIPTIONS {
+            let message = format!("cannot have more than {MAX_SUBSCRIPTIONS} subscriptions");
+            return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
+        }
+        subscription.home = self.context.server.subscription_home()?;
+        self.check_connection(subscription)
+    }
+
+    fn check_connection(&self, subscription: &Subscription) -> Result<()> {
+        let host = self.context.server.subscription_host.as_ref();
+        host.map_or(Ok(()), |host| host.check_connection(&subscription.connection.0))
+    }
+
+    /// ENABLE takes a subscription over after a restore. Another branch of the same store would take the slot from a running one.
+    fn adopt_subscription(&self, subscription: &mut Subscription) -> Result<()> {
+        let here = self.context.server.subscription_home()?;
+        if let (Some(here), Some(home)) = (&here, &subscription.home)
+            && here.store == home.store
+            && here.branch != home.branch
+        {
+            return Err(detached(subscription));
+        }
+        subscription.home = here;
+        Ok(())
+    }
+
+    fn check_skip(&self, subscription: &Subscription) -> Result<()> {
+        let origin = self.with_progress(subscription.oid, |rows| rows.read())?.origin;
+        if let (Some(skip), Some(origin)) = (subscription.skip_lsn.map(Lsn), origin)
+            && skip < origin.lsn
+        {
+            let message = format!("skip WAL location (LSN {skip}) must be greater than origin LSN {}", origin.lsn);
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        Ok(())
+    }
+
+    fn connect_to_publisher(&self, subscription: &Subscription) -> Result<Box<dyn Publisher>> {
+        let (context, server) = (&self.context, &self.context.server);
+        if !context.catalog()?.is_superuser(context.role()) {
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to connect to a publisher"));
+        }
+        if server.is_detached(subscription)? {
+            return Err(detached(subscription));
+        }
+        let unreachable = || SqlError::unsupported("connecting to a publisher from a server without a network");
+        server.subscription_host.as_ref().ok_or_else(unreachable)?.connect(subscription, &context.interrupt)
+    }
+
+    fn refresh_tables(
+        &self,
+        subscription: &Subscription,
+        publisher: &mut dyn Publisher,
+        copy_data: bool,
+    ) -> Result<()> {
+        let existing = publisher.publications()?;
+        for missing in subscription.publications.iter().filter(|name| !existing.contains(name)) {
+            let message = format!("publication \"{missing}\" does not exist on the publisher");
+            self.context.notify(Severity::Warning, SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+        let (names, catalog) = (publisher.tables()?, self.context.catalog()?);
+        let wanted = names.iter().map(|name| local_table(&catalog, name).map(|table| table.oid));
+        let wanted = wanted.collect::<Result<BTreeSet<Oid>>>()?;
+        self.with_progress(subscription.oid, |rows| {
+            let known: BTreeSet<Oid> = rows.read()?.tables.into_keys().collect();
+            known.difference(&wanted).try_for_each(|table| rows.delete_table(*table))?;
+            wanted.difference(&known).try_for_each(|table| rows.put_table(*table, (!copy_data).then(Copied::default)))
+        })
+    }
+
+    /// Copies the positions of the sequences that both sides have, except those that a table outside the subscription owns.
+    fn refresh_sequences(&self, subscription: &Subscription) -> Result<()> {
+        let mut publisher = self.connect_to_publisher(subscription)?;
+        let (tables, catalog) =
+            (self.with_progress(subscription.oid, |rows| rows.read())?.tables, self.context.catalog()?);
+        let is_subscribed = |table: Oid| {
+            tables.contains_key(&table) || catalog.descendants(table).iter().any(|part| tables.contains_key(&part.oid))
+        };
+        let (mut names, mut oids) = (Vec::new(), Vec::new());
+        for name in publisher.sequences()? {
+            if let Some(Relation::Sequence(sequence)) = catalog.relation(Some(&name.schema), &name.name, &[])
+                && sequence.owned_by.is_none_or(|(table, _)| is_subscribed(table))
+            {
+                oids.push(sequence.oid);
+                names.push(name);
+            }
+        }
+        let positions = publisher.positions(&names)?;
+        oids.into_iter().zip(positions).try_for_each(|(oid, position)| self.context.setval(oid, position).map(drop))
+    }
+
+    fn drop_subscription<T>(&self, name: &str, is_in_block: bool, execute: impl FnOnce() -> Result<T>) -> Result<T> {
+        let (context, server) = (&self.context, &self.context.server);
+        let own = context.has_changed_catalog().then(|| context.catalog()).transpose()?;
+        let result = execute()?;
+        // Another transaction may have changed it while this one waited for the lock.
+        let before = own.map_or_else(|| server.catalogs.committed(context.database), Ok)?;
+        let after = context.catalog()?;
+        let dropped = before.subscription_by_name(name).filter(|found| after.subscription(found.oid).is_none());
+        let Some(subscription) = dropped else { return Ok(result) };
+        self.with_progress(subscription.oid, |rows| rows.delete_all())?;
+        if let Some(slot) = &subscription.slot_name
+            && subscription.home.is_some()
+            && !server.is_detached(subscription)?
+        {
+            if is_in_block {
+                let message = "DROP SUBSCRIPTION cannot run inside a transaction block";
+                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+            }
+            self.drop_remote_slot(subscription, slot)?;
+        }
+        Ok(result)
+    }
+
+    fn drop_remote_slot(&self, subscription: &Subscription, slot: &str) -> Result<()> {
+        let server = &self.context.server;
+        // The worker's next attempt waits for the lock of the subscription.
+        let process = server.subscription_monitors.of(subscription.oid).lock().statistics.process;
+        if let Some(worker) = process.and_then(|process| server.activity.session(process)) {
+            worker.interrupt.raise(InterruptReason::Shutdown);
+        }
+        let hint = "Use ALTER SUBSCRIPTION ... DISABLE to disable the subscription, and then use \
+                    ALTER SUBSCRIPTION ... SET (slot_name = NONE) to disassociate it from the slot.";
+        let dropped = self.connect_to_publisher(subscription).and_then(|mut publisher| publisher.drop_slot(slot));
+        dropped.map(|()| self.report_slot("dropped", slot)).map_err(|error| error.with_hint(hint))
+    }
+
+    fn report_slot(&self, verb: &str, slot: &str) {
+        let message = format!("{verb} replication slot \"{slot}\" on publisher");
+        self.context.notify(Severity::Notice, SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+}
+
+fn detached(subscription: &Subscription) -> SqlError {
+    let message = format!("subscription \"{}\" belongs to another branch or store", subscription.name);
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Drop it here, which leaves its slot alone, and create a subscription with another slot.")
+}

@@ -1,0 +1,135 @@
+//! The state of subscriptions, for system views, metrics and the console. Times are microseconds since 2000-01-01 UTC.
+
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_storage::Lsn;
+
+/// One subscription. It does not contain the connection string.
+#[derive(Clone, Debug)]
+pub struct SubscriptionStatus {
+    pub oid: u32,
+    pub database: u32,
+    pub name: String,
+    pub state: SubscriptionState,
+    /// The position at the source below which every commit has been applied durably.
+    pub applied_lsn: Option<Lsn>,
+    /// The age of the oldest source transaction that has arrived and is not applied; `None` if it is unknown.
+    pub lag_us: Option<i64>,
+    pub worker: WorkerStatistics,
+    pub tables: Vec<SubscribedTable>,
+}
+
+/// The activity of a subscription.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SubscriptionState {
+    /// Disabled by a statement, or by `disable_on_error`.
+    Disabled,
+    /// It belongs to another branch, or to the database before a restore.
+    Detached,
+    /// Enabled, and seen from a replica.
+    Standby,
+    #[default]
+    Connecting,
+    Copying,
+    Streaming,
+    /// Stopped by `alluvium_hold`.
+    Held,
+    /// Stopped by an error, and retrying.
+    Failed,
+}
+
+impl SubscriptionState {
+    /// The word that views show.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Disabled => "disabled",
+            Self::Detached => "detached",
+            Self::Standby => "standby",
+            Self::Connecting => "connecting",
+            Self::Copying => "copying",
+            Self::Streaming => "streaming",
+            Self::Held => "held",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// The figures that only the memory of the primary has.
+#[derive(Clone, Debug, Default)]
+pub struct WorkerStatistics {
+    /// The session that applies changes.
+    pub process: Option<u32>,
+    /// The last commit or keepalive from the source.
+    pub received: Option<Receipt>,
+    /// The LSN of the last local commit.
+    pub local_lsn: Lsn,
+    /// Applied source transactions.
+    pub transactions: u64,
+    /// Updates and deletions that found no row.
+    pub missing_rows: u64,
+    /// Errors outside the initial copy, without transient ones.
+    pub apply_errors: u64,
+    /// Errors of the initial copy, without transient ones.
+    pub copy_errors: u64,
+    /// The error that the subscription has not got past, and its time.
+    pub last_error: Option<(SubscriptionError, i64)>,
+}
+
+/// The arrival of a message.
+#[derive(Clone, Copy, Debug)]
+pub struct Receipt {
+    pub lsn: Lsn,
+    /// By the source's clock.
+    pub sent_us: i64,
+    pub received_us: i64,
+}
+
+/// An error of a worker, and its place. It may quote rows, so only superusers may see it.
+#[derive(Clone, Debug)]
+pub struct SubscriptionError {
+    pub error: SqlError,
+    /// The qualified name of the table.
+    pub table: Option<String>,
+    /// The replica identity of the row, such as `(id)=(7)`.
+    pub key: Option<String>,
+    /// The commit LSN of the source transaction, for ALTER SUBSCRIPTION … SKIP.
+    pub lsn: Option<Lsn>,
+}
+
+impl From<SqlError> for SubscriptionError {
+    fn from(error: SqlError) -> Self {
+        Self { error, table: None, key: None, lsn: None }
+    }
+}
+
+impl SubscriptionError {
+    /// Whether a retry is likely to succeed by itself: after a lost connection, a restart or a deadlock.
+    pub fn is_transient(&self) -> bool {
+        let state = self.error.state();
+        let classes = ["08", "40", "57"];
+        [SqlState::OBJECT_IN_USE, SqlState::TOO_MANY_CONNECTIONS].contains(&state)
+            || (state != SqlState::PROTOCOL_VIOLATION && classes.iter().any(|class| state.as_str().starts_with(class)))
+    }
+}
+
+/// A table of a subscription.
+#[derive(Clone, Debug)]
+pub struct SubscribedTable {
+    pub oid: u32,
+    pub schema: String,
+    pub name: String,
+    pub state: TableState,
+    /// Rows of the initial copy so far.
+    pub copied_rows: u64,
+    /// Their size in the text format of COPY.
+    pub copied_bytes: u64,
+}
+
+/// The stage of a table's initial copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableState {
+    Waiting,
+    /// With the session that copies it.
+    Copying(u32),
+    /// The copy holds the commits below this position, which is zero for a table that was not to be copied.
+    Ready(Lsn),
+}
