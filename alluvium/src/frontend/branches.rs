@@ -9,6 +9,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
 use alluvium_pageserver::config::WallClock;
+use alluvium_replication::Launcher;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
@@ -56,6 +57,7 @@ struct SqlHost {
     /// Shows the running computes in the console.
     observed: Mutex<HashMap<BranchId, Registration>>,
     auto_analyze: Mutex<HashMap<BranchId, AutoAnalyzeTask>>,
+    subscriptions: Mutex<HashMap<BranchId, Option<Launcher>>>,
 }
 
 impl BranchHost for SqlHost {
@@ -86,6 +88,7 @@ impl BranchHost for SqlHost {
         };
         let (temporary, hash_bytes) = (self.settings.temporary(branch.id), self.settings.memory_bytes() / 4);
         let server = Front::open_server(front, compute.clone(), temporary, hash_bytes, columns, false)?;
+        self.subscriptions.lock().insert(branch.id, super::subscriptions::launch(&server)?);
         sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
         self.auto_analyze.lock().insert(branch.id, AutoAnalyzeTask::start(&server));
@@ -97,6 +100,7 @@ impl BranchHost for SqlHost {
     }
 
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
+        self.subscriptions.lock().remove(&branch);
         self.auto_analyze.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
         let temporary = self.settings.temporary(branch);
@@ -119,7 +123,12 @@ impl Branches {
     pub fn start(settings: BranchSettings) -> Arc<Branches> {
         let (clients, max_computes) = (settings.clients.clone(), settings.front.branch_computes);
         let (host, limits) = (
-            SqlHost { settings, observed: Mutex::default(), auto_analyze: Mutex::default() },
+            SqlHost {
+                settings,
+                observed: Mutex::default(),
+                auto_analyze: Mutex::default(),
+                subscriptions: Mutex::default(),
+            },
             BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },
         );
         let (computes, task) = BranchComputes::new(host, clients, WallClock::default(), limits);

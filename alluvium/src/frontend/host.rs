@@ -108,11 +108,12 @@ impl Host for PostgresHost {
             other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
             ..WireConfig::default()
         };
+        let subscriptions = super::subscriptions::launch(&server)?;
         sampler::start();
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         let auto_analyze = AutoAnalyzeTask::start(&server);
-        Ok(Front { server, stop, serving, auto_analyze, _observed, branches })
+        Ok(Front { server, stop, serving, auto_analyze, subscriptions, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

@@ -7,6 +7,7 @@ pub mod history;
 pub mod host;
 #[cfg(feature = "columnar")]
 pub mod peers;
+mod subscriptions;
 pub mod timeline;
 
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use alluvium_base::store::Store;
 use alluvium_compute::SpillBound;
 use alluvium_failover::{Clients, FrontEnd, Sessions};
+use alluvium_replication::Launcher;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
@@ -172,6 +174,7 @@ pub struct Front {
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
     auto_analyze: AutoAnalyzeTask,
+    subscriptions: Option<Launcher>,
     /// Shows it in the console.
     _observed: observed::Registration,
     /// The computes that it starts for other branches.
@@ -193,6 +196,7 @@ impl Front {
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
             .with_auto_analyze(arguments.autovacuum.settings()?)
+            .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(&columns.clients, columns.branch)))
             .with_free_bytes(crate::process::disk_cache::free_bytes)
             .with_operator_memory(usize::try_from(operator_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
@@ -236,11 +240,13 @@ impl FrontEnd for Front {
     fn sessions(&self) -> Sessions {
         let (any_open, opened) = self.server.activity.connections();
         let has_others = self.branches.as_ref().is_some_and(|branches| !branches.in_use().is_empty());
-        Sessions { any_open: any_open || has_others, opened }
+        let subscribes = self.subscriptions.as_ref().is_some_and(Launcher::has_workers);
+        Sessions { any_open: any_open || subscribes || has_others, opened }
     }
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
         drop(self.auto_analyze);
+        drop(self.subscriptions);
         // There is no receiver any more only when serving has ended by itself.
         let _ = self.stop.send(Some(drain_timeout));
         if let Some(branches) = &self.branches {

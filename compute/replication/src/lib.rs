@@ -1,6 +1,27 @@
-//! A PostgreSQL client for logical replication.
+//! The subscriber's side of logical replication: a PostgreSQL [`client`], and the threads that run subscriptions.
+//!
+//! ```text
+//! Launcher ─▶ a worker for each subscription ─▶ checks the slot ─▶ copies tables, some at a time ─▶ streams into an Applier
+//! ```
+//!
+//! # Invariants
+//!
+//! - The source is never told more than the stored, durable origin (`compute/replication/src/stream.rs`).
+//! - Every connection checks the source's system identifier, and every stream that the slot has not passed the origin. PostgreSQL
+//!   would begin at the later of the two without an error (`compute/replication/src/source/slot.rs`).
+//! - The slot exists before any table is copied. Each table is read at the snapshot of a temporary slot, whose position commits with
+//!   its rows. No change is applied while a table has yet to be copied.
+//! - A worker keeps no state that matters: after any error it begins again from the stored progress.
+//! - No error and no log line contains the connection string.
 
 pub mod client;
+mod launcher;
+mod source;
+mod stream;
+mod worker;
+
+pub use launcher::Launcher;
+pub use source::Source;
 
 /// The monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "timeouts of sockets, and pauses between attempts")]

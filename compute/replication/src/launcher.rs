@@ -1,0 +1,101 @@
+//! [`Launcher`]: keeps one worker running for each enabled subscription of a primary.
+
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{JoinHandle, Thread};
+use std::time::Duration;
+
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_base::supervision;
+use alluvium_catalog::Oid;
+use alluvium_session::Server;
+use tokio::runtime::Handle;
+
+use crate::worker::{Worker, no_thread, sql_thread};
+
+/// The time between two looks at the catalog's version.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs until it is dropped, which interrupts the workers.
+pub struct Launcher {
+    interrupt: Arc<Interrupt>,
+    has_workers: Arc<AtomicBool>,
+    thread: Thread,
+}
+
+impl Launcher {
+    /// Starts it for a primary; `None` for a replica. To be called within the runtime that drives the server's store.
+    pub fn start(server: &Arc<Server>) -> Result<Option<Self>> {
+        if server.store.is_standby() {
+            return Ok(None);
+        }
+        let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::<AtomicBool>::default());
+        let workers = Workers { server: server.clone(), runtime: Handle::current(), running: BTreeMap::new() };
+        let shared = (interrupt.clone(), has_workers.clone());
+        let thread = sql_thread("launcher").spawn(move || workers.run(&shared.0, &shared.1)).map_err(no_thread)?;
+        Ok(Some(Self { interrupt, has_workers, thread: thread.thread().clone() }))
+    }
+
+    /// Whether a subscription is running or retrying. The compute must not be suspended then.
+    pub fn has_workers(&self) -> bool {
+        self.has_workers.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Launcher {
+    fn drop(&mut self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        self.thread.unpark();
+    }
+}
+
+struct Workers {
+    server: Arc<Server>,
+    runtime: Handle,
+    running: BTreeMap<Oid, (Arc<Worker>, JoinHandle<()>)>,
+}
+
+impl Workers {
+    fn run(mut self, interrupt: &Arc<Interrupt>, has_workers: &AtomicBool) {
+        let runtime = self.runtime.clone();
+        let (_runtime, _waits) = (runtime.enter(), supervision::interruptible(interrupt));
+        let mut settled_at = None;
+        while !interrupt.ends_session() {
+            let (version, mut pause) = (self.server.store.schema_version(), POLL_INTERVAL);
+            if settled_at != Some(version) {
+                match self.reconcile() {
+                    Ok(is_settled) => settled_at = is_settled.then_some(version),
+                    Err(_) if interrupt.ends_session() => break,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot start the workers of subscriptions");
+                        pause = RETRY_INTERVAL;
+                    }
+                }
+                has_workers.store(!self.running.is_empty(), Ordering::Relaxed);
+            }
+            std::thread::park_timeout(pause);
+        }
+        self.running.values().for_each(|(worker, _)| worker.stop());
+    }
+
+    /// Stops the workers of changed subscriptions, and starts missing ones. False while a stopped worker has not ended, since its
+    /// successor must wait for that.
+    fn reconcile(&mut self) -> Result<bool> {
+        let wanted = self.server.subscriptions_to_run()?;
+        self.running.retain(|_, (_, thread)| !thread.is_finished());
+        for (worker, _) in self.running.values().filter(|(worker, _)| !wanted.contains(&worker.subscription)) {
+            worker.stop();
+        }
+        for subscription in wanted {
+            let Entry::Vacant(entry) = self.running.entry(subscription.oid) else { continue };
+            let worker = Arc::new(Worker::new(self.server.clone(), subscription, self.runtime.clone()));
+            let own = worker.clone();
+            entry.insert((worker, sql_thread("subscription").spawn(move || own.run()).map_err(no_thread)?));
+        }
+        Ok(!self.running.values().any(|(worker, _)| worker.is_stopped()))
+    }
+}

@@ -1,0 +1,65 @@
+//! The initial copy of one table, with the columns and the row filters of its publications.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_session::{RelationName, WorkerSession};
+use alluvium_storage::Lsn;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use super::{Source, qualified};
+
+impl Source {
+    /// Copies a table at the snapshot of a temporary slot, which tells exactly which commits the copy holds.
+    pub(crate) fn copy_table(&mut self, table: &(Oid, RelationName), session: &mut WorkerSession) -> Result<()> {
+        let process: u32 = self.client.query_one("SELECT pg_backend_pid()")?.parse(0)?;
+        let slot = format!("copy_{}_{process}_{}", table.0, self.log_end.0);
+        self.client.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
+        let create = format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT");
+        let snapshot: Lsn = self.without_timeout(|client| client.query_one(&create))?.parse(1)?;
+        let (columns, copy) = self.copy_statement(&table.1)?;
+        self.without_timeout(|client| {
+            client.begin_copy_out(&copy)?;
+            session.copy_table(table, &columns, snapshot, &mut || client.read_copy())
+        })?;
+        self.client.query("COMMIT")?;
+        self.client.query(&format!("DROP_REPLICATION_SLOT {slot}")).map(drop)
+    }
+
+    /// The published columns of a table, and the COPY that reads its published rows.
+    fn copy_statement(&mut self, name: &RelationName) -> Result<(Vec<String>, String)> {
+        let (schema, table, relation) = (escape_literal(&name.schema), escape_literal(&name.name), qualified(name));
+        let published = format!("{} AND schemaname = {schema} AND tablename = {table}", self.published_tables());
+        let filter = self.row_filter(name, &published)?;
+        let oid = format!("{}::regclass", escape_literal(&relation));
+        let mut query =
+            format!("SELECT attname FROM pg_attribute WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped");
+        if self.version >= 15 {
+            query += &format!(" AND attname IN (SELECT unnest(attnames) FROM {published})");
+        }
+        if self.version < 18 {
+            query += " AND attgenerated = ''";
+        }
+        let columns = self.texts(&(query + " ORDER BY attnum"))?;
+        let kind = self.client.query_one(&format!("SELECT relkind FROM pg_class WHERE oid = {oid}"))?;
+        let only = if kind.text(0)? == "p" { "" } else { "ONLY " };
+        let list = columns.iter().map(|column| escape_identifier(column)).collect::<Vec<_>>().join(", ");
+        Ok((columns, format!("COPY (SELECT {list} FROM {only}{relation}{filter}) TO STDOUT")))
+    }
+
+    /// The WHERE clause for the rows that any of a table's publications has; empty if one of them has all.
+    fn row_filter(&mut self, name: &RelationName, published: &str) -> Result<String> {
+        let options = if self.version >= 15 { "attnames, rowfilter" } else { "NULL, NULL" };
+        let rows = self.client.query(&format!("SELECT {options} FROM {published}"))?;
+        let Some(first) = rows.first() else {
+            let message = format!("table \"{name}\" is no longer published");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("ALTER SUBSCRIPTION ... REFRESH PUBLICATION removes it from the subscription."));
+        };
+        if rows.iter().any(|row| row.0.first() != first.0.first()) {
+            let message = format!("cannot use different column lists for table \"{name}\" in different publications");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let filters = rows.iter().map(|row| row.optional(1)).collect::<Result<Option<Vec<&str>>>>()?;
+        Ok(filters.map_or_else(String::new, |filters| format!(" WHERE ({})", filters.join(") OR ("))))
+    }
+}
