@@ -39,6 +39,11 @@ fn change() {
 }
 
 #[test]
+fn client() {
+    Target { name: "client", function: targets::client, has_header: true, corpus: corpus("client") }.run(10_000);
+}
+
+#[test]
 fn copy() {
     Target { name: "copy", function: targets::copy, has_header: true, corpus: corpus("copy") }.run(600);
 }

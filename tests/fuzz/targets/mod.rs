@@ -4,6 +4,7 @@
 //! The gate (`tests/fuzz/mod.rs`) and the cargo-fuzz package (`fuzz/`) both compile this module.
 
 mod change;
+mod client;
 mod copy;
 mod values;
 mod wire;
@@ -15,6 +16,7 @@ use alluvium_base::error::Result;
 use alluvium_base::testing::MemoryStore;
 use alluvium_session::Server;
 pub use change::{change, change_form};
+pub use client::client;
 pub use copy::copy;
 pub use values::{binary_form, binary_input, text_input};
 pub use wire::wire;

@@ -1,0 +1,29 @@
+-- The tables of `rows.rs`, on both sides.
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TYPE pair AS (number int, word text);
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE TABLE typed (
+    id int, a bool DEFAULT true, b int2 DEFAULT -1, c int8 DEFAULT 1e18, d numeric(9, 2) DEFAULT 1.5,
+    e float4 DEFAULT 'NaN', f float8 DEFAULT 0.30000000000000004, g text DEFAULT E'a\t\\N\n"é', h varchar(5) DEFAULT 'v',
+    i char(3) DEFAULT 'c', j bytea DEFAULT '\x00ff', k date DEFAULT '2001-02-03', l time DEFAULT '04:05:06.7',
+    m timestamp DEFAULT 'infinity', n timestamptz DEFAULT now(), o interval DEFAULT '-1 day -2 hours',
+    p uuid DEFAULT gen_random_uuid(), q json DEFAULT '{"a":  1}', r jsonb DEFAULT '[1.0, null]',
+    s int[] DEFAULT '[0:1]={1,NULL}', t mood DEFAULT 'glad', u pair DEFAULT '(,)', v positive DEFAULT 1,
+    w int4range DEFAULT '[1,5)', x inet DEFAULT '10.0.0.1/8', y bit(3) DEFAULT '101', z tsvector DEFAULT 'a:1 b',
+    cash money DEFAULT 1.25, zoned timetz DEFAULT '01:02+03', card macaddr DEFAULT '01:02:03:04:05:06');
+ALTER TABLE typed REPLICA IDENTITY FULL;
+CREATE TABLE keyed (
+    id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, gone int, n int, body text,
+    twice int GENERATED ALWAYS AS (2 * n) STORED, UNIQUE (n) DEFERRABLE);
+ALTER TABLE keyed DROP COLUMN gone;
+CREATE TABLE alike (n int, amount numeric);
+CREATE INDEX ON alike (amount);
+ALTER TABLE alike REPLICA IDENTITY FULL;
+CREATE TABLE "Odd ""name" ("select" text NOT NULL, n int);
+CREATE UNIQUE INDEX odd_key ON "Odd ""name" ("select");
+ALTER TABLE "Odd ""name" REPLICA IDENTITY USING INDEX odd_key;
+CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (10);
+CREATE TABLE high PARTITION OF parted DEFAULT;
+CREATE TABLE parent (id int PRIMARY KEY);
+CREATE TABLE child (id int PRIMARY KEY REFERENCES parent ON DELETE CASCADE);
