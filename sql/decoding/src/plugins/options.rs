@@ -1,0 +1,55 @@
+//! Options of output plugins and of replication commands.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use hashbrown::HashSet;
+
+/// An option as the client wrote it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginOption {
+    pub name: String,
+    /// A Boolean option without a value is true.
+    pub value: Option<String>,
+}
+
+impl PluginOption {
+    pub(crate) fn text(&self) -> &str {
+        self.value.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn flag(&self) -> Result<bool> {
+        self.value.as_deref().map_or(Ok(true), alluvium_types::text::parse_bool).map_err(|_| self.invalid())
+    }
+
+    pub(crate) fn number(&self) -> Result<u32> {
+        self.text().parse().map_err(|_| self.invalid())
+    }
+
+    /// 0A000 if a Boolean option is true.
+    pub(crate) fn require_off(&self) -> Result<()> {
+        if self.flag()? { Err(self.unsupported()) } else { Ok(()) }
+    }
+
+    pub(crate) fn unsupported(&self) -> SqlError {
+        SqlError::unsupported(format!("logical decoding with option \"{}\"", self.name))
+    }
+
+    pub(crate) fn invalid(&self) -> SqlError {
+        let message = format!("could not parse value \"{}\" for parameter \"{}\"", self.text(), self.name);
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    }
+
+    pub(crate) fn unknown(&self) -> SqlError {
+        let message =
+            format!("option \"{}\" = \"{}\" is unknown", self.name, self.value.as_deref().unwrap_or("(null)"));
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    }
+}
+
+/// 42601 if an option is given twice.
+pub(crate) fn require_distinct(options: &[PluginOption]) -> Result<()> {
+    let mut seen = HashSet::new();
+    if options.iter().all(|option| seen.insert(option.name.as_str())) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"))
+}

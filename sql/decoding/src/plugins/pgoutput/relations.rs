@@ -1,0 +1,132 @@
+//! The Relation and Type messages of `pgoutput`. They precede the first change of a table, and the first after its definition changed.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::changes::{ColumnDescription, Description, Route, TableDescription};
+use alluvium_catalog::{Oid, ReplicaIdentity};
+use hashbrown::HashMap;
+
+use super::encoded;
+use crate::plugins::Context;
+use crate::protocol::{self, Column, Message, Relation};
+
+/// The columns of all tables that one stream remembers. Beyond them, every table is announced again.
+const MAX_COLUMNS: usize = 50_000;
+
+/// A table that the consumer's publications cover.
+pub(super) struct Published {
+    pub route: Route,
+    /// The table in whose name its changes are sent, and then the table itself if that is another.
+    definitions: Vec<Definition>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Definition {
+    oid: Oid,
+    /// Type messages, and a Relation message.
+    messages: Arc<[Vec<u8>]>,
+    has_ascii_names: bool,
+}
+
+/// The tables that a stream has met.
+#[derive(Default)]
+pub(super) struct Relations {
+    known: HashMap<Oid, (Arc<Description>, Option<Arc<Published>>)>,
+    /// The definitions that the consumer has. Several partitions share that of their root.
+    announced: HashMap<Oid, Definition>,
+    columns: usize,
+}
+
+impl Relations {
+    /// The table of a description, if one of the publications covers it.
+    pub fn find(&mut self, description: &Arc<Description>, publications: &[String]) -> Result<Option<Arc<Published>>> {
+        if let Some((known, published)) = self.known.get_mut(&description.table.oid)
+            && (Arc::ptr_eq(known, description) || **known == **description)
+        {
+            *known = Arc::clone(description);
+            return Ok(published.clone());
+        }
+        if self.columns >= MAX_COLUMNS {
+            *self = Self::default();
+        }
+        self.columns += description.table.columns.len().max(1);
+        let published = Route::new(description, publications)?.map(|route| {
+            let (in_target, mut in_table): (Vec<usize>, Vec<usize>) = route.columns.iter().copied().unzip();
+            let mut definitions = vec![Definition::new(description.at_level(route.level), &in_target)];
+            if route.level > 0 {
+                in_table.sort_unstable();
+                definitions.push(Definition::new(&description.table, &in_table));
+            }
+            Arc::new(Published { route, definitions })
+        });
+        // Some consumers take the message as the signal to read defaults and constraints from the catalog again.
+        self.announced.remove(&description.table.oid);
+        self.known.insert(description.table.oid, (Arc::clone(description), published.clone()));
+        Ok(published)
+    }
+
+    /// Sends a table's definitions, unless the consumer has them.
+    pub fn announce(&mut self, table: &Published, context: &mut Context<'_>) -> Result<()> {
+        if table.definitions.iter().all(|definition| self.announced.get(&definition.oid) == Some(definition)) {
+            return Ok(());
+        }
+        for definition in &table.definitions {
+            if !definition.has_ascii_names && context.eval.encoding.is_foreign() {
+                return Err(SqlError::unsupported("replicating non-ASCII names in a client encoding other than UTF8"));
+            }
+            definition.messages.iter().try_for_each(|message| context.prepare(message))?;
+            self.announced.insert(definition.oid, definition.clone());
+        }
+        Ok(())
+    }
+}
+
+impl Definition {
+    fn new(table: &TableDescription, positions: &[usize]) -> Self {
+        let described = || positions.iter().map(|at| &table.columns[*at]);
+        let identity = match table.identity {
+            ReplicaIdentity::Default => protocol::ReplicaIdentity::Default,
+            ReplicaIdentity::Full => protocol::ReplicaIdentity::Full,
+            ReplicaIdentity::Nothing => protocol::ReplicaIdentity::Nothing,
+            ReplicaIdentity::Index(_) => protocol::ReplicaIdentity::Index,
+        };
+        let columns = described().map(|column| Column {
+            is_key: column.is_identity,
+            name: &column.name,
+            type_oid: column.type_oid(),
+            type_modifier: column.type_modifier(),
+        });
+        let (schema, name) = (table.schema.as_str(), table.name.as_str());
+        let relation = Relation { oid: table.oid, schema, name, identity, columns: columns.collect() };
+        let messages = described().filter_map(type_message).chain([Message::Relation(relation)]);
+        Self {
+            oid: table.oid,
+            messages: messages.map(|message| encoded(&message)).collect(),
+            has_ascii_names: schema.is_ascii() && name.is_ascii() && described().all(|column| column.name.is_ascii()),
+        }
+    }
+}
+
+fn type_message(column: &ColumnDescription) -> Option<Message<'_>> {
+    let (schema, name) = column.base_type.as_ref()?;
+    let schema = if schema == "pg_catalog" { "" } else { schema.as_str() };
+    Some(Message::Type { oid: column.type_oid(), schema, name })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remembered_tables_are_bounded() {
+        let mut relations = Relations::default();
+        for oid in 0..=MAX_COLUMNS as Oid {
+            let (schema, name, identity) = (String::new(), String::new(), ReplicaIdentity::Default);
+            let table = TableDescription { oid, schema, name, identity, columns: Vec::new() };
+            let description = Description { table, ancestors: Vec::new(), publications: Vec::new() };
+            assert!(relations.find(&Arc::new(description), &[]).unwrap().is_none());
+        }
+        assert_eq!(relations.known.len(), 1);
+    }
+}
