@@ -40,6 +40,7 @@ const _: fn(&Server) = check_fields!(
     channels,
     engine,
     history,
+    slots,
     defaults,
     auto_analyze
 );

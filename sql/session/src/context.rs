@@ -77,6 +77,7 @@ pub struct SessionContext {
     pub(super) inbox: Arc<Inbox>,
     /// Whether the running transaction has exported a snapshot.
     pub(super) has_exported: AtomicBool,
+    pub(super) slots: Mutex<super::replication::send::SessionSlots>,
     /// Whether `alluvium.as_of` has ever had a value.
     pub(super) uses_past: AtomicBool,
     pub(super) past: Mutex<super::transactions::history::PastState>,
@@ -156,6 +157,7 @@ impl SessionContext {
             instances: Default::default(),
             call_stack: Default::default(),
             has_exported: AtomicBool::new(false),
+            slots: Mutex::default(),
             uses_past: AtomicBool::new(settings.typed().as_of.is_some()),
             past: Mutex::default(),
             own,

@@ -92,6 +92,7 @@ pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;
 pub use replication::apply::{Applier, WorkerSession};
+pub use replication::send::{ReplicationReply, Sender};
 pub use replication::subscriptions::progress::OriginProgress;
 pub use replication::subscriptions::{Publisher, RelationName, SubscriptionHost};
 pub use security::connect::ConnectionRequest;
@@ -132,6 +133,7 @@ pub struct Server {
     /// Runs queries that read much, where it can.
     engine: Option<Arc<dyn Engine>>,
     history: Option<Arc<dyn History>>,
+    slots: Option<Arc<alluvium_decoding::slots::Slots>>,
     /// Settings of every session, below those of its database and role.
     defaults: Vec<(String, String)>,
     auto_analyze: AutoAnalyzeSettings,
@@ -160,6 +162,7 @@ impl Server {
             subscription_monitors: Default::default(),
             engine: None,
             history: None,
+            slots: None,
             defaults: Vec::new(),
             auto_analyze: AutoAnalyzeSettings::default(),
             clock,
@@ -279,6 +282,7 @@ impl Session {
         self.copy_in = None;
         self.abort_transaction();
         self.drop_temporary_objects();
+        self.context.close_slots();
         self.context.instances.clear();
         self.context.server.subscription_monitors.end_holds(self.context.activity.process);
         self.context.unlock_all();

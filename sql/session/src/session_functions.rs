@@ -16,6 +16,7 @@ use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation, TableAnalyses,
 };
+use alluvium_types::functions::system::replication::{ReplicationFunction, SlotEntry};
 use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
@@ -159,6 +160,7 @@ impl SessionFunctions for SessionContext {
                 self.hold_subscription(name, Some(alluvium_storage::Lsn(*until)))
             }
             (F::AlluviumRelease, [Datum::Text(name)]) => self.release_subscription(name),
+            (F::PgDropReplicationSlot, [name]) => self.drop_replication_slot(string(name)?),
             (F::PgExportSnapshot, []) => self.export_snapshot(),
             (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
             (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
@@ -293,6 +295,15 @@ impl SessionFunctions for SessionContext {
 
     fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {
         self.vacate(database, force)
+    }
+
+    fn open_replication(
+        &self,
+        function: ReplicationFunction,
+        args: &[Datum],
+        context: &EvalContext,
+    ) -> Result<FunctionRows> {
+        self.call_replication(function, args, context)
     }
 
     fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
@@ -506,6 +517,10 @@ impl SystemInformation for SessionContext {
         self.listening()
     }
 
+    fn replication_slots(&self) -> Result<Vec<SlotEntry>> {
+        self.server.slot_entries()
+    }
+
     fn copies(&self) -> Vec<alluvium_types::functions::system::information::CopyEntry> {
         self.server.copies.list()
     }
@@ -543,6 +558,7 @@ impl SystemInformation for SessionContext {
                         }
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
+                    sender: now.sender,
                     query: alluvium_syntax::without_passwords(&now.query).into_owned(),
                 }
             })

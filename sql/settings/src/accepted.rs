@@ -47,6 +47,7 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("jit_inline_above_cost", REAL, "500000"),
     accepted("jit_optimize_above_cost", REAL, "500000"),
     accepted("join_collapse_limit", integer(1, 2_147_483_647, Unit::None), "8"),
+    accepted("logical_decoding_work_mem", integer(64, 2_147_483_647, Unit::Kilobytes), "65536"),
     accepted("maintenance_io_concurrency", integer(0, 1_000, Unit::None), "10"),
     accepted("maintenance_work_mem", integer(1_024, 2_147_483_647, Unit::Kilobytes), "65536"),
     accepted("max_parallel_maintenance_workers", integer(0, 1_024, Unit::None), "2"),

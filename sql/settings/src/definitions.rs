@@ -287,6 +287,12 @@ const OWN: &[Definition] = &[
         "Maximum duration of a transaction before the session is terminated (25P04). 0 disables the timeout.",
     ),
     user(
+        "wal_sender_timeout",
+        Kind::Integer { min: 0, max: i32::MAX as i64, unit: Unit::Milliseconds },
+        "60000",
+        "Time without a message from a replication consumer before it is disconnected. 0 disables the timeout.",
+    ),
+    user(
         "work_mem",
         Kind::Integer { min: 64, max: 16 * 1024 * 1024, unit: Unit::Kilobytes },
         "65536",
@@ -324,6 +330,7 @@ pub const UNREAD_BY_PLANNING: &[&str] = &[
     "transaction_isolation",
     "transaction_read_only",
     "transaction_timeout",
+    "wal_sender_timeout",
 ];
 
 /// Position of a setting in [`DEFINITIONS`], by name without case.

@@ -11,10 +11,17 @@ const COUNT: Kind = integer(0, i32::MAX as i64, Unit::None);
 /// Sorted by name. The listener overwrites its own when a session begins.
 pub const SERVER: &[Definition] = &[
     fact("block_size", COUNT, "8192", "Size of a page, bytes."),
+    fact("data_directory_mode", Kind::Text, "0700", "Permissions that pg_recvlogical gives its files."),
     fact("fsync", Kind::Bool, "on", "A commit is synced to the log's disks before it is acknowledged."),
     fact("max_connections", COUNT, "0", "Maximum number of connections, set by --max-connections."),
-    fact("max_replication_slots", COUNT, "0", "There are no replication slots."),
-    fact("max_wal_senders", COUNT, "0", "There is no replication protocol."),
+    fact("max_replication_slots", COUNT, "0", "Maximum number of replication slots, set by --max-replication-slots."),
+    fact(
+        "max_slot_wal_keep_size",
+        integer(0, i32::MAX as i64, Unit::Megabytes),
+        "0",
+        "Size of the changes that a replication slot may retain, set by --max-slot-wal-keep-size.",
+    ),
+    fact("max_wal_senders", COUNT, "0", "Equals max_connections, which counts replication connections, too."),
     fact("shared_preload_libraries", Kind::Text, "", "No libraries are loaded."),
     fact("ssl", Kind::Bool, "off", "Whether this listener offers TLS."),
     fact("superuser_reserved_connections", COUNT, "0", "Connection slots reserved for superusers."),

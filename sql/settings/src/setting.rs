@@ -32,6 +32,7 @@ pub enum Unit {
     None,
     Milliseconds,
     Kilobytes,
+    Megabytes,
     Seconds,
     /// Of 8 kB.
     Pages,
@@ -44,6 +45,7 @@ impl Unit {
             Unit::None => None,
             Unit::Milliseconds => Some("ms"),
             Unit::Kilobytes => Some("kB"),
+            Unit::Megabytes => Some("MB"),
             Unit::Seconds => Some("s"),
             Unit::Pages => Some("8kB"),
         }

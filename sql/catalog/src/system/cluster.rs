@@ -279,7 +279,8 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             backend_start: Datum::Timestamptz(session.backend_start_us),
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
-            state: session.state, query: session.query, backend_type: "client backend");
+            state: session.state, query: session.query,
+            backend_type: if session.sender.is_some() { "walsender" } else { "client backend" });
     }
     Ok(())
 }
@@ -424,8 +425,9 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-/// The read replicas: what is sent to them is what the log holds.
+/// Replication connections, and the read replicas: what is sent to those is what the log holds.
 fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::replication::slots::add_senders(context, rows);
     let sent = Datum::PgLsn(context.store.durable_lsn().0);
     for replica in context.store.replicas()? {
         if !sees_sessions_of(context, READ_ALL_STATS_OID) {

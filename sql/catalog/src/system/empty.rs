@@ -45,11 +45,6 @@ system_views! { "pg_catalog"
     12023 pg_rules = empty {
         schemaname: NAME, tablename: NAME, rulename: NAME, definition: TEXT
     }
-    12257 pg_replication_slots = empty {
-        slot_name: NAME, plugin: NAME, slot_type: TEXT, datoid: OID, database: NAME, temporary: BOOL, active: BOOL,
-        active_pid: INT4, xmin: XID, catalog_xmin: XID, restart_lsn: PG_LSN, confirmed_flush_lsn: PG_LSN,
-        wal_status: TEXT, safe_wal_size: INT8, two_phase: BOOL
-    }
     12090 pg_prepared_xacts = empty {
         transaction: XID, gid: TEXT, prepared: TIMESTAMPTZ, owner: NAME, database: NAME
     }
@@ -96,10 +91,6 @@ system_views! { "pg_catalog"
     12240 pg_stat_recovery_prefetch = empty {
         stats_reset: TIMESTAMPTZ, prefetch: INT8, hit: INT8, skip_init: INT8, skip_new: INT8, skip_fpw: INT8,
         skip_rep: INT8, wal_distance: INT4, block_distance: INT4, io_depth: INT4
-    }
-    12262 pg_stat_replication_slots = empty {
-        slot_name: TEXT, spill_txns: INT8, spill_count: INT8, spill_bytes: INT8, stream_txns: INT8,
-        stream_count: INT8, stream_bytes: INT8, total_txns: INT8, total_bytes: INT8, stats_reset: TIMESTAMPTZ
     }
     12275 pg_stat_user_functions = empty {
         funcid: OID, schemaname: NAME, funcname: NAME, calls: INT8, total_time: FLOAT8, self_time: FLOAT8

@@ -156,6 +156,7 @@ static VIEWS: &[&[SystemView]] = &[
     policies::VIEWS,
     replication::definitions::VIEWS,
     replication::subscriptions::VIEWS,
+    replication::slots::VIEWS,
     triggers::VIEWS,
     statistics::VIEWS,
     extended_statistics::VIEWS,

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_catalog::{Database, Role};
+use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -68,6 +69,8 @@ pub struct Now {
     pub transaction_started_us: Option<i64>,
     pub application_name: Arc<str>,
     pub transactions: TransactionCounts,
+    /// Set for a replication connection.
+    pub sender: Option<SenderProgress>,
 }
 
 /// Transactions that have ended.
@@ -183,7 +186,10 @@ impl Activity {
     /// Asks the sessions to end that are in no transaction; answers how many others there are.
     pub fn terminate_idle(&self) -> usize {
         let sessions = self.sessions.lock();
-        let is_busy = |session: &&Arc<SessionActivity>| session.now.lock().state != ActivityState::Idle;
+        let is_busy = |session: &&Arc<SessionActivity>| {
+            let now = session.now.lock();
+            now.state != ActivityState::Idle && now.sender.is_none_or(|sender| sender.state == SenderState::Startup)
+        };
         let (busy, idle): (Vec<_>, Vec<_>) = sessions.values().partition(is_busy);
         idle.iter().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
         busy.len()

@@ -1,4 +1,5 @@
 //! Logical replication in sessions.
 
 pub(crate) mod apply;
+pub(crate) mod send;
 pub(crate) mod subscriptions;

@@ -72,6 +72,7 @@ impl Server {
         let interrupt = Arc::new(Interrupt::of_process(self.activity.next_process()));
         let mut settings = Settings::default();
         self.auto_analyze.show_in(&mut settings);
+        self.show_slot_limits(&mut settings);
         if self.store.is_standby() {
             settings.overwrite("in_hot_standby", "on");
             settings.overwrite("transaction_read_only", "on");
@@ -155,6 +156,7 @@ impl Server {
                 transaction_started_us: None,
                 application_name: Arc::from(application_name),
                 transactions: TransactionCounts::default(),
+                sender: None,
             }),
         });
         let context = Arc::new_cyclic(|own| {

@@ -67,6 +67,11 @@ impl Block {
         }
     }
 
+    /// Whether a statement has run in the transaction.
+    pub fn has_started(&self) -> bool {
+        matches!(self, Block::Implicit(open) | Block::Explicit(open) if open.started)
+    }
+
     pub fn is_idle(&self) -> bool {
         matches!(self, Block::Idle)
     }
@@ -437,6 +442,7 @@ impl Session {
     pub fn statement_failed(&mut self) {
         self.end_attempts();
         self.copy_in = None;
+        self.context.abandon_slots();
         self.context.interrupt.clear();
         match std::mem::take(&mut self.block) {
             Block::Idle => self.context.end_settings(false),

@@ -33,7 +33,11 @@ impl SessionContext {
         if transaction.reads_history() {
             return Err(SqlError::unsupported("exporting a snapshot while alluvium.as_of is set"));
         }
-        let lsn = transaction.retain_snapshot()?;
+        self.register_export(transaction.retain_snapshot()?, transaction.options())
+    }
+
+    /// Offers a snapshot that a transaction with these options retains, and returns its name.
+    pub(crate) fn register_export(&self, lsn: Lsn, exporter: TransactionOptions) -> Result<Datum> {
         let mut exported = self.server.exported_snapshots.lock();
         let (options, own) = exported.entry((self.database, self.activity.process)).or_default();
         if own.len() == MAX_EXPORTS {
@@ -41,7 +45,7 @@ impl SessionContext {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         own.insert(lsn);
-        *options = transaction.options();
+        *options = exporter;
         self.has_exported.store(true, Ordering::Relaxed);
         Ok(Datum::text(snapshot_name(lsn)))
     }

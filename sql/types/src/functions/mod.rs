@@ -211,6 +211,15 @@ pub trait SessionFunctions: Send + Sync {
     fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
         Ok(0)
     }
+    /// Runs a function of replication slots.
+    fn open_replication(
+        &self,
+        _function: system::replication::ReplicationFunction,
+        _args: &[Datum],
+        _context: &EvalContext,
+    ) -> Result<FunctionRows> {
+        Err(alluvium_base::error::SqlError::unsupported("logical decoding without a session"))
+    }
     /// The rows of `alluvium_check`: of one relation, or of everything.
     fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
         Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))

@@ -1,4 +1,5 @@
 //! The system views of logical replication.
 
 pub(super) mod definitions;
+pub(super) mod slots;
 pub(super) mod subscriptions;

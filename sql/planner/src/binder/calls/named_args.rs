@@ -18,6 +18,8 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("jsonb_strip_nulls", &["target", "strip_in_arrays"], false),
     ("jsonb_path", &["target", "path", "vars", "silent"], false),
     ("parse_ident", &["str", "strict"], false),
+    ("pg_create_logical_replication_slot", &["slot_name", "plugin", "temporary", "twophase"], false),
+    ("pg_replication_slot_advance", &["slot_name", "upto_lsn"], false),
     ("random", &["min", "max"], false),
     ("random_normal", &["mean", "stddev"], false),
     ("uuidv7", &["shift"], false),

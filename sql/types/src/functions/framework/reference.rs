@@ -70,9 +70,9 @@ impl Builtin for TableFunction {
     fn signature(&self) -> Signature<'static> {
         let Self { name, args, .. } = *self;
         let result = self.columns.first().map_or(DataType::RECORD, |column| column.1);
-        // Some read the session; none changes anything.
-        let volatility = Volatility::Stable;
-        Signature { name, operator: false, args, variadic: false, result, strict: false, volatility }
+        // Some read the session, so none is immutable.
+        let volatility = if self.is_volatile() { Volatility::Volatile } else { Volatility::Stable };
+        Signature { name, operator: false, args, variadic: self.is_variadic(), result, strict: false, volatility }
     }
 }
 

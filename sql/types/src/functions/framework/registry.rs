@@ -102,6 +102,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     crate::functions::containers::range::TABLE_FUNCTIONS,
     crate::functions::strings::regexp::TABLE_FUNCTIONS,
     crate::functions::numbers::series::TABLE_FUNCTIONS,
+    crate::functions::system::replication::TABLE_FUNCTIONS,
     crate::functions::system::session::TABLE_FUNCTIONS,
     crate::functions::extensions::citext::TABLE_FUNCTIONS,
     crate::text_search::functions::TABLE_FUNCTIONS,

@@ -21,6 +21,7 @@ pub static NAME_CHARACTER: ScalarFunction =
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
     session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
+    session(F::PgDropReplicationSlot, &[T::NAME], T::VOID).volatile(),
     session(F::PgExportSnapshot, &[], T::TEXT).volatile(),
     session(F::PgIsWalReplayPaused, &[], T::BOOL).volatile(),
     session(F::PgGetWalReplayPauseState, &[], T::TEXT).volatile(),

@@ -21,6 +21,10 @@ pub trait SystemInformation: Send + Sync {
     fn index_builds(&self) -> Vec<IndexBuildEntry> {
         Vec::new()
     }
+    /// The replication slots of the branch.
+    fn replication_slots(&self) -> Result<Vec<super::replication::SlotEntry>> {
+        Ok(Vec::new())
+    }
     /// Running COPY statements, for `pg_stat_progress_copy`.
     fn copies(&self) -> Vec<CopyEntry> {
         Vec::new()
@@ -207,6 +211,8 @@ pub struct Activity {
     /// `active`, `idle`, `idle in transaction`, `idle in transaction (aborted)`.
     pub state: String,
     pub wait_event: Option<(String, String)>,
+    /// Set for a replication connection.
+    pub sender: Option<super::replication::SenderProgress>,
     pub query: String,
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod hierarchy;
 pub mod information;
 pub(crate) mod locator;
 pub(crate) mod privileges;
+pub mod replication;
 pub(crate) mod session;
 pub(crate) mod session_function;
 pub mod subscription_status;

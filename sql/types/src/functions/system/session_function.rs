@@ -95,6 +95,7 @@ session_functions! {
     PgXactStatus "pg_xact_status",
     TxidStatus "txid_status",
     PgEncodingToChar "pg_encoding_to_char",
+    PgDropReplicationSlot "pg_drop_replication_slot",
     PgExportSnapshot "pg_export_snapshot",
     PgFunctionIsVisible "pg_function_is_visible",
     PgGetConstraintdef "pg_get_constraintdef",

@@ -1,0 +1,144 @@
+//! Signatures of the functions of replication slots, and the rows of their views.
+
+use alluvium_base::error::SqlError;
+
+use self::ReplicationFunction as F;
+use crate::DataType as T;
+use crate::functions::TableFunction;
+
+/// A function with a row type that the session answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicationFunction {
+    /// `pg_create_logical_replication_slot`
+    CreateSlot,
+    /// `pg_replication_slot_advance`
+    AdvanceSlot,
+    /// `pg_logical_slot_get_changes` and its three variants.
+    Changes { consumes: bool, is_binary: bool },
+    /// `pg_control_system`
+    ControlSystem,
+    /// `pg_control_checkpoint`
+    ControlCheckpoint,
+}
+
+const CREATED: &[(&str, T)] = &[("slot_name", T::NAME), ("lsn", T::PG_LSN)];
+const ADVANCED: &[(&str, T)] = &[("slot_name", T::NAME), ("end_lsn", T::PG_LSN)];
+/// The last one is variadic.
+const READING: &[T] = &[T::NAME, T::PG_LSN, T::INT4, T::TEXT];
+const TEXTUAL: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::TEXT)];
+const BINARY: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::BYTEA)];
+const SYSTEM: &[(&str, T)] = &[
+    ("pg_control_version", T::INT4),
+    ("catalog_version_no", T::INT4),
+    ("system_identifier", T::INT8),
+    ("pg_control_last_modified", T::TIMESTAMPTZ),
+];
+
+/// The result of `pg_control_checkpoint`.
+pub const CHECKPOINT_COLUMNS: &[(&str, T)] = &[
+    ("checkpoint_lsn", T::PG_LSN),
+    ("redo_lsn", T::PG_LSN),
+    ("redo_wal_file", T::TEXT),
+    ("timeline_id", T::INT4),
+    ("prev_timeline_id", T::INT4),
+    ("full_page_writes", T::BOOL),
+    ("next_xid", T::TEXT),
+    ("next_oid", T::OID),
+    ("next_multixact_id", T::XID),
+    ("next_multi_offset", T::XID),
+    ("oldest_xid", T::XID),
+    ("oldest_xid_dbid", T::OID),
+    ("oldest_active_xid", T::XID),
+    ("oldest_multi_xid", T::XID),
+    ("oldest_multi_dbid", T::OID),
+    ("oldest_commit_ts_xid", T::XID),
+    ("newest_commit_ts_xid", T::XID),
+    ("checkpoint_time", T::TIMESTAMPTZ),
+];
+
+macro_rules! answered {
+    ($name:literal, $args:expr, $columns:expr, $function:expr) => {
+        TableFunction {
+            name: $name,
+            args: $args,
+            columns: $columns,
+            open: |context, args| context.session.open_replication($function, args, context),
+        }
+    };
+}
+
+const fn physical(args: &'static [T]) -> TableFunction {
+    let name = "pg_create_physical_replication_slot";
+    TableFunction { name, args, columns: CREATED, open: |_, _| Err(SqlError::unsupported("physical replication")) }
+}
+
+/// The signatures. Unlike other set-returning functions, these are volatile.
+pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
+    answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME], CREATED, F::CreateSlot),
+    answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME, T::BOOL], CREATED, F::CreateSlot),
+    answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME, T::BOOL, T::BOOL], CREATED, F::CreateSlot),
+    physical(&[T::NAME]),
+    physical(&[T::NAME, T::BOOL]),
+    physical(&[T::NAME, T::BOOL, T::BOOL]),
+    answered!("pg_replication_slot_advance", &[T::NAME, T::PG_LSN], ADVANCED, F::AdvanceSlot),
+    answered!("pg_logical_slot_get_changes", READING, TEXTUAL, F::Changes { consumes: true, is_binary: false }),
+    answered!("pg_logical_slot_peek_changes", READING, TEXTUAL, F::Changes { consumes: false, is_binary: false }),
+    answered!("pg_logical_slot_get_binary_changes", READING, BINARY, F::Changes { consumes: true, is_binary: true }),
+    answered!("pg_logical_slot_peek_binary_changes", READING, BINARY, F::Changes { consumes: false, is_binary: true }),
+    answered!("pg_control_system", &[], SYSTEM, F::ControlSystem),
+    answered!("pg_control_checkpoint", &[], CHECKPOINT_COLUMNS, F::ControlCheckpoint),
+];
+
+impl TableFunction {
+    pub(crate) fn is_volatile(&self) -> bool {
+        TABLE_FUNCTIONS.iter().any(|function| function.name == self.name)
+    }
+
+    pub(crate) fn is_variadic(&self) -> bool {
+        self.args == READING && self.is_volatile()
+    }
+}
+
+/// A slot, as `pg_replication_slots` and `pg_stat_replication_slots` show it.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct SlotEntry {
+    pub name: String,
+    pub plugin: &'static str,
+    pub database: u32,
+    pub is_temporary: bool,
+    pub is_lost: bool,
+    /// The session that uses it, possibly on another compute.
+    pub process: Option<u32>,
+    pub restart_lsn: u64,
+    pub confirmed_lsn: u64,
+    pub safe_bytes: u64,
+    pub total_transactions: u64,
+    pub total_bytes: u64,
+}
+
+/// A replication connection, as `pg_stat_replication` shows it. A position of 0 is unknown.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SenderProgress {
+    pub state: SenderState,
+    /// The position below which all commits have been sent.
+    pub sent_lsn: u64,
+    /// The positions that the consumer has written, flushed and applied.
+    pub reported_lsns: [u64; 3],
+    /// For each of them, the time from sending a recent commit until it was reported.
+    pub lags_us: [Option<i64>; 3],
+    /// The time of the last report.
+    pub reply_us: Option<i64>,
+}
+
+/// `pg_stat_replication.state`
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SenderState {
+    /// No stream is open.
+    #[default]
+    Startup,
+    /// The stream has not reached the end of the feed yet.
+    Catchup,
+    /// It has done so once.
+    Streaming,
+}
