@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;
 use crate::frontend::auto_analyze::AutoAnalyzeTask;
+use crate::frontend::slots::SlotTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -58,6 +59,7 @@ struct SqlHost {
     observed: Mutex<HashMap<BranchId, Registration>>,
     auto_analyze: Mutex<HashMap<BranchId, AutoAnalyzeTask>>,
     subscriptions: Mutex<HashMap<BranchId, Option<Launcher>>>,
+    slots: Mutex<HashMap<BranchId, SlotTask>>,
 }
 
 impl BranchHost for SqlHost {
@@ -92,6 +94,7 @@ impl BranchHost for SqlHost {
         sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
         self.auto_analyze.lock().insert(branch.id, AutoAnalyzeTask::start(&server));
+        self.slots.lock().insert(branch.id, SlotTask::start(&server));
         Ok(Hosted::new(server))
     }
 
@@ -102,6 +105,7 @@ impl BranchHost for SqlHost {
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
         self.subscriptions.lock().remove(&branch);
         self.auto_analyze.lock().remove(&branch);
+        self.slots.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
         let temporary = self.settings.temporary(branch);
         if let Err(error) = std::fs::remove_dir_all(&temporary) {
@@ -127,6 +131,7 @@ impl Branches {
                 settings,
                 observed: Mutex::default(),
                 auto_analyze: Mutex::default(),
+                slots: Mutex::default(),
                 subscriptions: Mutex::default(),
             },
             BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },

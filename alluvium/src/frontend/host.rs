@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use crate::admin::{observed, sampler};
 use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::branches::{BranchSettings, Branches};
+use crate::frontend::slots::SlotTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
 
@@ -113,7 +114,8 @@ impl Host for PostgresHost {
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         let auto_analyze = AutoAnalyzeTask::start(&server);
-        Ok(Front { server, stop, serving, auto_analyze, subscriptions, _observed, branches })
+        let slots = SlotTask::start(&server);
+        Ok(Front { server, stop, serving, auto_analyze, slots, subscriptions, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

@@ -7,6 +7,7 @@ pub mod history;
 pub mod host;
 #[cfg(feature = "columnar")]
 pub mod peers;
+mod slots;
 mod subscriptions;
 pub mod timeline;
 
@@ -31,6 +32,7 @@ use tokio::task::JoinHandle;
 
 use self::auto_analyze::AutoAnalyzeTask;
 use self::branches::Branches;
+use self::slots::{SlotArguments, SlotTask};
 use crate::admin::observed;
 use crate::options::autovacuum::AutovacuumArguments;
 use crate::options::certificates::TlsArguments;
@@ -100,6 +102,9 @@ pub struct FrontArguments {
 
     #[command(flatten)]
     autovacuum: AutovacuumArguments,
+
+    #[command(flatten)]
+    slots: SlotArguments,
 }
 
 impl FrontArguments {
@@ -175,6 +180,7 @@ pub struct Front {
     serving: JoinHandle<()>,
     auto_analyze: AutoAnalyzeTask,
     subscriptions: Option<Launcher>,
+    slots: SlotTask,
     /// Shows it in the console.
     _observed: observed::Registration,
     /// The computes that it starts for other branches.
@@ -192,9 +198,11 @@ impl Front {
         columns: Columns,
         is_own: bool,
     ) -> Result<Arc<Server>, String> {
+        let slots = arguments.slots.open(&*store, &columns.clients, columns.branch);
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
+            .with_slots(slots.map_err(|error| format!("cannot open the replication slots: {error}"))?)
             .with_auto_analyze(arguments.autovacuum.settings()?)
             .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(&columns.clients, columns.branch)))
             .with_free_bytes(crate::process::disk_cache::free_bytes)
@@ -247,6 +255,7 @@ impl FrontEnd for Front {
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
         drop(self.auto_analyze);
         drop(self.subscriptions);
+        drop(self.slots);
         // There is no receiver any more only when serving has ended by itself.
         let _ = self.stop.send(Some(drain_timeout));
         if let Some(branches) = &self.branches {

@@ -1,11 +1,12 @@
 //! Headings of the servers' options in `--help`. An option has the same heading in every role.
 
 /// Each heading with the beginnings of its options' names. The first match counts; other options stay under "Options".
-const HEADINGS: [(&str, &str); 10] = [
+const HEADINGS: [(&str, &str); 11] = [
     ("Connections", "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies"),
     ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls-"),
     ("Memory and local disk", "memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up"),
     ("Replicas and failover", "replica standby pool takeover- drain- log-silence"),
+    ("Logical replication", "max-replication- max-slot-"),
     ("Branches and history", "branch retention retain-"),
     ("Backpressure", "ingest-lag flush-lag archive-lag"),
     ("Planner statistics", "autovacuum"),

@@ -151,7 +151,7 @@ pub fn row_description(out: &mut Vec<u8>, columns: &[OutputColumn], formats: &[F
     });
 }
 
-/// CopyInResponse (`G`) or CopyOutResponse (`H`) of `columns` columns.
+/// CopyInResponse (`G`), CopyOutResponse (`H`) or CopyBothResponse (`W`) of `columns` columns.
 pub fn copy_response(out: &mut Vec<u8>, message_type: u8, columns: usize, binary: bool) {
     message(out, message_type, |out| {
         out.put_u8(u8::from(binary));

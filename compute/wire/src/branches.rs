@@ -96,7 +96,8 @@ impl Relay {
         let fixed = [("user", startup.user.as_str()), ("database", startup.database.as_str())];
         let settings = startup.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let unknown = startup.unknown_options.iter().map(|name| (name.as_str(), ""));
-        for (name, value) in fixed.into_iter().chain(settings).chain(unknown) {
+        let replication = startup.is_replication.then_some(("replication", "database"));
+        for (name, value) in fixed.into_iter().chain(replication).chain(settings).chain(unknown) {
             body.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
         }
         body.push(0);

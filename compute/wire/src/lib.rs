@@ -386,7 +386,7 @@ impl Front {
             let binding = stream.binding().map(<[u8]>::to_vec);
             startup::authenticate_scram(stream, input, &startup.user, verifier.as_deref(), binding.as_deref()).await?;
         }
-        let Startup { user, database, settings, .. } = startup;
+        let Startup { user, database, settings, is_replication, .. } = startup;
         let is_superuser = self.server.is_superuser(&user)?;
         // The reserved connections are for superusers of the port's own branch.
         let limit = if is_superuser && others.is_none() { self.config.max_connections } else { ordinary_limit };
@@ -408,10 +408,14 @@ impl Front {
         let encryption = stream.encryption();
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
         let session = tokio::task::block_in_place(|| target.connect(request))?;
+        if is_replication {
+            tokio::task::block_in_place(|| session.begin_replication())?;
+        }
         hosted.as_deref().map(Hosted::check_open).transpose()?;
         for (name, value) in [
             (BRANCH_SETTING, branch.as_str()),
             ("max_connections", &self.config.max_connections.to_string()),
+            ("max_wal_senders", &self.config.max_connections.to_string()),
             ("superuser_reserved_connections", &self.config.reserved_connections.to_string()),
             ("ssl", if self.config.tls.is_some() { "on" } else { "off" }),
         ] {

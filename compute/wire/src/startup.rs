@@ -47,6 +47,8 @@ pub struct Startup {
     pub unknown_options: Vec<String>,
     /// Minor protocol version asked for.
     pub minor_version: u16,
+    /// Whether it has `replication=database`.
+    pub is_replication: bool,
 }
 
 /// Why a connection ends before its session begins.
@@ -151,7 +153,11 @@ fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
             "database" => startup.database = value.to_owned(),
             "options" => startup.settings.splice(0..0, parse_options(value)?).for_each(drop),
             "replication" if matches!(value, "false" | "off" | "no" | "0") => {}
-            "replication" => return Err(SqlError::unsupported("the replication protocol")),
+            "replication" if value == "database" => startup.is_replication = true,
+            "replication" => {
+                let hint = "Connect with replication=database for logical replication.";
+                return Err(SqlError::unsupported("physical replication").with_hint(hint));
+            }
             _ if name.starts_with("_pq_.") => startup.unknown_options.push(name.to_owned()),
             _ => startup.settings.push((name.to_owned(), value.to_owned())),
         }

@@ -8,6 +8,7 @@
 //! compute/operations/<id>   a requested change                                    Operation
 //! branches/expiry/<number>  the time at which a branch is deleted                 u64
 //! branches/points/<name>    a named point in a branch's history                   RestorePoint
+//! branches/slots/<number>   the replication slots of a branch                     defined by computes
 //! ```
 //!
 //! These are values of the log service's metadata map, as JSON. There is no scheduler: each node runs an [`instances::agent`] that

@@ -277,6 +277,7 @@ impl Storage {
         }
         self.branches.delete(&record.branch.to_string()).await?;
         self.forget_restore_points(record.branch).await?;
+        self.forget_replication_slots(record.branch).await?;
         self.forget_expiry(record.branch).await?;
         Ok(record.name.clone())
     }

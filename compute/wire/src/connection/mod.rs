@@ -11,6 +11,7 @@
 
 mod copy;
 mod flush;
+mod replication;
 mod restart;
 #[cfg(test)]
 mod tests;
@@ -84,6 +85,9 @@ pub struct Connection<S> {
     keepalive: Keepalive,
     /// The client's, as it has been told.
     encoding: Encoding,
+    is_replication: bool,
+    /// The stream that START_REPLICATION has opened, until it runs.
+    sender: Option<Box<alluvium_session::Sender>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -110,6 +114,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             input,
             output,
             has_answer: false,
+            is_replication: session.is_replication(),
+            sender: None,
             session,
             mode,
             script,
@@ -124,7 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Serves the client until either side ends it.
     pub async fn run(mut self) -> End {
         let end = self.serve().await;
-        if self.session.has_temporary_objects() {
+        if self.session.has_temporary_objects() || self.session.has_temporary_slots() {
             tokio::task::block_in_place(|| self.session.close());
         }
         end
@@ -154,6 +160,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Reads and answers one message.
     async fn serve_one(&mut self) -> Result<(), End> {
+        if let Some(sender) = self.sender.take() {
+            return Box::pin(self.stream_changes(*sender)).await;
+        }
         self.unyielding += 1;
         if self.unyielding >= limits::MESSAGES_BEFORE_YIELD {
             self.unyielding = 0;
@@ -447,6 +456,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn query(&mut self, text: &str) -> Result<(), End> {
         self.begin_activity(text);
         self.session.begin_request(Request::Query(text));
+        if self.is_replication && self.replication_command(text)? {
+            return Ok(());
+        }
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         match self.run_repeated(text).await {

@@ -80,6 +80,7 @@ impl Storage {
             return Err(Refusal::new(RefusalKind::Unavailable, "page servers do not serve the earlier state yet"));
         }
         self.store_expiry(new.branch, self.expiries().await?.get(&old.branch).copied()).await?;
+        self.copy_replication_slots(old.branch, new.branch).await?;
         let instances = self.instances_of(old).await?;
         // The former state must not expire. Clearing this before the swap means that a crash can lose an expiry, but never data.
         self.store_expiry(old.branch, None).await?;

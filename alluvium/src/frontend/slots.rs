@@ -1,0 +1,156 @@
+//! Replication slots of a compute: their options, their store in the log service, and the task that maintains them.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Interrupt, InterruptReason, Store};
+use alluvium_cluster::branches::replication_slots::{heartbeat, key};
+use alluvium_compute::blocking::block_on;
+use alluvium_decoding::slots::{SlotConfig, SlotStore, Slots, Timeline};
+use alluvium_failover::Clients;
+use alluvium_logstore::client::SwapOutcome;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_session::Server;
+use alluvium_storage::BranchId;
+use bytes::Bytes;
+use clap::Args;
+use sha2::{Digest, Sha256};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::options::size;
+
+/// The pause between two rounds of maintenance.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The time that the log service has for an answer. It covers an election.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// The limits of replication slots.
+#[derive(Args)]
+pub struct SlotArguments {
+    /// Maximum number of replication slots of a branch, up to 256.
+    #[arg(long, env = "ALLUVIUM_MAX_REPLICATION_SLOTS", default_value_t = 32)]
+    #[arg(value_parser = clap::value_parser!(u16).range(..=256))]
+    max_replication_slots: u16,
+
+    /// Size of the changes that a replication slot may retain in the object store. A slot that falls further behind is lost.
+    #[arg(long, env = "ALLUVIUM_MAX_SLOT_WAL_KEEP_SIZE", default_value = "100GiB", value_parser = size::parse)]
+    max_slot_wal_keep_size: u64,
+}
+
+impl SlotArguments {
+    /// The slots of the branch that `store` serves. To be called within a tokio runtime.
+    pub fn open(&self, store: &dyn Store, clients: &Clients, branch: BranchId) -> Result<Arc<Slots>> {
+        let lineage = super::timeline::joined();
+        // A restore in place changes the branch, and a disaster recovery the log's timeline. Clients read 31 bits.
+        let number = (lineage.timeline << 20).wrapping_add(branch.0 as u32) & 0x7FFF_FFFF;
+        #[expect(clippy::disallowed_methods, reason = "two runs of a compute must differ, also in tests")]
+        let compute = rand::random();
+        let config = SlotConfig {
+            compute,
+            is_primary: !store.is_standby(),
+            timeline: Timeline { number, restored_us: lineage.restored_us },
+            max_slots: self.max_replication_slots.into(),
+            max_retained_bytes: self.max_slot_wal_keep_size,
+        };
+        let stored = InLogService { clients: clients.clone(), branch, runtime: Handle::current() };
+        Ok(Slots::new(Box::new(stored), store.change_feed()?, config))
+    }
+}
+
+struct InLogService {
+    clients: Clients,
+    branch: BranchId,
+    runtime: Handle,
+}
+
+fn unavailable(reason: impl Display) -> SqlError {
+    SqlError::new(
+        SqlState::CONNECTION_FAILURE,
+        format!("cannot reach the replication slots in the log service: {reason}"),
+    )
+}
+
+impl InLogService {
+    fn ask<T, E: Display>(&self, request: impl Future<Output = Result<T, E>>) -> Result<T> {
+        let answer = block_on(&self.runtime, async { timeout(ANSWER_WITHIN, request).await })?;
+        answer.map_err(unavailable)?.map_err(unavailable)
+    }
+
+    fn directory(&self) -> Directory {
+        Directory::new(self.clients.metadata.clone())
+    }
+}
+
+impl SlotStore for InLogService {
+    fn load(&self) -> Result<Option<(u64, Bytes)>> {
+        Ok(self.ask(self.clients.metadata.get(&key(self.branch)))?.map(|value| (value.version, value.bytes)))
+    }
+
+    fn swap(&self, version: Option<u64>, value: Bytes) -> Result<bool> {
+        // A compute outlives its branch for a moment, and must not bring the value back.
+        if version.is_none()
+            && !self.ask(self.directory().load())?.branches.get(&self.branch).is_some_and(|record| record.is_live())
+        {
+            return Err(unavailable("the branch has been deleted"));
+        }
+        let outcome = self.ask(self.clients.metadata.compare_and_swap(&key(self.branch), version, Some(value)))?;
+        Ok(matches!(outcome, SwapOutcome::Swapped { .. }))
+    }
+
+    fn epoch(&self) -> Result<u64> {
+        Ok(self.ask(self.clients.log.status(self.branch))?.epoch.0)
+    }
+
+    fn heartbeat(&self, compute: u64) -> Result<Vec<u64>> {
+        self.ask(heartbeat(&*self.clients.log, compute))
+    }
+
+    fn system_identifier(&self) -> Result<i64> {
+        let identity =
+            self.ask(self.directory().load())?.store.ok_or_else(|| unavailable("the log has no identity"))?;
+        let hash = Sha256::digest(identity).iter().take(8).fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
+        Ok((hash >> 1).cast_signed())
+    }
+}
+
+/// Maintains a server's slots until it is dropped.
+pub struct SlotTask {
+    interrupt: Arc<Interrupt>,
+    task: JoinHandle<()>,
+}
+
+impl SlotTask {
+    /// Starts it on the current runtime.
+    pub fn start(server: &Arc<Server>) -> Self {
+        let interrupt = Arc::<Interrupt>::default();
+        Self { task: tokio::spawn(run(server.clone(), interrupt.clone())), interrupt }
+    }
+}
+
+impl Drop for SlotTask {
+    fn drop(&mut self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        self.task.abort();
+    }
+}
+
+async fn run(server: Arc<Server>, interrupt: Arc<Interrupt>) {
+    let mut was_failing = false;
+    loop {
+        sleep(PAUSE).await;
+        let (server, interrupt) = (server.clone(), interrupt.clone());
+        let round = tokio::task::spawn_blocking(move || {
+            let _scope = alluvium_base::supervision::interruptible(&interrupt);
+            server.maintain_slots(&interrupt)
+        });
+        let outcome = round.await.unwrap_or_else(|panic| Err(SqlError::internal(panic.to_string())));
+        if let (Err(error), false) = (&outcome, was_failing) {
+            tracing::warn!(%error, "cannot maintain the replication slots; retrying");
+        }
+        was_failing = outcome.is_err();
+    }
+}
