@@ -53,6 +53,12 @@ fn wire() {
     Target { name: "wire", function: targets::wire, has_header: true, corpus: corpus("wire") }.run(600);
 }
 
+#[test]
+fn replication() {
+    Target { name: "replication", function: targets::replication, has_header: true, corpus: corpus("replication") }
+        .run(30_000);
+}
+
 struct Target {
     name: &'static str,
     function: fn(&[u8]) -> bool,

@@ -6,6 +6,7 @@
 mod change;
 mod client;
 mod copy;
+mod replication;
 mod values;
 mod wire;
 
@@ -18,6 +19,7 @@ use alluvium_session::Server;
 pub use change::{change, change_form};
 pub use client::client;
 pub use copy::copy;
+pub use replication::replication;
 pub use values::{binary_form, binary_input, text_input};
 pub use wire::wire;
 

@@ -1,0 +1,7 @@
+//! Alluvium as the publisher: slots, the replication protocol and the output plugins.
+
+mod consumer;
+mod failover;
+mod plugins;
+mod protocol;
+mod slots;

@@ -1,0 +1,98 @@
+//! The functions of slots, and slots across restarts, branches and restores.
+
+use std::process::Command;
+
+use super::consumer::Consumer;
+use crate::harness::tools::succeeded;
+use crate::harness::{Program, binary};
+use crate::replication::{error_of, run, wait_for_rows};
+
+const SETUP: &str =
+    "CREATE TABLE t (id int PRIMARY KEY); SELECT pg_create_logical_replication_slot('s', 'test_decoding');";
+const PEEK: &str = "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL)";
+
+#[test]
+fn functions_read_and_move_a_slot_that_survives_a_kill() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    run(program.address, SETUP);
+    let ends =
+        [1, 2, 3].map(|id| run(program.address, &format!("INSERT INTO t VALUES ({id}); SELECT pg_current_wal_lsn()")));
+    let get = "SELECT data FROM pg_logical_slot_get_changes('s', NULL, 1, 'include-xids', '0')";
+    assert_eq!(run(program.address, get), "BEGIN\ntable public.t: INSERT: id[integer]:1\nCOMMIT");
+    let mut consumer = Consumer::connect(program.address);
+    let identity = consumer.query("IDENTIFY_SYSTEM");
+    consumer.query("SELECT 1 FROM pg_create_logical_replication_slot(slot_name => 'brief', plugin => 'wal2json', temporary => true)");
+    consumer.query("START_REPLICATION SLOT s LOGICAL 0/0");
+    program.kill();
+
+    let program = Program::start_with(directory.path(), &["--max-replication-slots", "2"]);
+    let address = program.address;
+    let control = "SELECT system_identifier, timeline_id FROM pg_control_system(), pg_control_checkpoint()";
+    assert_eq!(run(address, control), identity[..2].join("|"));
+    assert_eq!(run(address, "SELECT slot_name, active, wal_status FROM pg_replication_slots"), "s|f|reserved");
+    assert_eq!(run(address, PEEK), "6");
+    assert_eq!(run(address, &PEEK.replacen("NULL", &format!("'{}'", ends[1]), 1)), "3");
+    assert_eq!(run(address, &format!("SELECT end_lsn FROM pg_replication_slot_advance('s', '{}')", ends[1])), ends[1]);
+    run(
+        address,
+        &format!(
+            "CREATE ROLE plain; CREATE DATABASE d;\n\\c d\n{} INSERT INTO t VALUES (9)",
+            SETUP.replace("'s'", "'d'")
+        ),
+    );
+    assert_eq!(run(address, PEEK), "3");
+    for (script, state) in [
+        ("SELECT pg_create_logical_replication_slot('s', 'pgoutput')", "42710"),
+        ("SELECT pg_create_logical_replication_slot('S', 'pgoutput')", "42602"),
+        ("SELECT pg_create_logical_replication_slot('third', 'pgoutput')", "53400"),
+        ("BEGIN; DELETE FROM t; SELECT pg_create_logical_replication_slot('third', 'pgoutput')", "25001"),
+        ("SELECT pg_create_physical_replication_slot('third')", "0A000"),
+        ("SELECT pg_drop_replication_slot('missing')", "42704"),
+        ("SELECT pg_replication_slot_advance('s', '0/1')", "55000"),
+        ("SELECT pg_logical_slot_peek_changes('d', NULL, NULL)", "55000"),
+        ("SELECT pg_logical_slot_peek_changes('s', NULL, NULL, 'colour', 'red')", "22023"),
+        ("SET ROLE plain; SELECT pg_logical_slot_peek_changes('s', NULL, NULL)", "42501"),
+        ("SET ROLE plain; SELECT pg_drop_replication_slot('s')", "42501"),
+    ] {
+        let error = error_of(address, script);
+        assert!(error.contains(state), "{script}: {error}");
+    }
+    assert_eq!(run(address, "DROP DATABASE d; SELECT slot_name FROM pg_replication_slots"), "s");
+}
+
+#[test]
+fn a_slot_is_lost_when_it_retains_too_much() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &["--max-slot-wal-keep-size", "1MiB"]);
+    let address = program.address;
+    assert_eq!(run(address, "SHOW max_slot_wal_keep_size"), "1MB");
+    run(address, &format!("{SETUP} SELECT pg_logical_emit_message(true, 'p', repeat('x', 2000000))"));
+    wait_for_rows(address, "SELECT wal_status, restart_lsn, safe_wal_size FROM pg_replication_slots", "lost||");
+    assert!(error_of(address, PEEK).contains("exceeded the maximum reserved size"));
+    run(address, &format!("SELECT pg_drop_replication_slot('s'); DROP TABLE t; {SETUP} INSERT INTO t VALUES (1)"));
+    assert_eq!(run(address, PEEK), "3");
+}
+
+#[test]
+fn a_branch_has_no_slot_and_a_restore_loses_all() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let (address, api) = (program.address, format!("http://{}", program.address_of("watch")));
+    let branch = |arguments: &[&str]| {
+        let output = Command::new(binary()).args(["ctl", "branch"]).args(arguments).args(["--api", &api]).output();
+        succeeded("ctl", output.expect("it starts"))
+    };
+    run(address, &format!("{SETUP} INSERT INTO t VALUES (1)"));
+    let lsn = run(address, "SELECT pg_current_wal_lsn()");
+    branch(&["create", "child"]);
+    let in_child = "\\c -reuse-previous=on options=-calluvium.branch=child\nSELECT count(*) FROM pg_replication_slots";
+    assert_eq!(run(address, in_child), "0");
+    branch(&["restore", "main", "--at", &lsn, "--yes"]);
+    wait_for_rows(
+        address,
+        "SELECT wal_status, timeline_id > 1 FROM pg_replication_slots, pg_control_checkpoint()",
+        "lost|t",
+    );
+    assert!(error_of(address, PEEK).contains("the database was restored"));
+}
