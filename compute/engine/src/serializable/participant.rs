@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Signature;
 use alluvium_base::store::Interrupt;
+use alluvium_storage::page::meta::CATALOG_TREE;
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -21,6 +22,8 @@ pub(crate) struct Participant {
     id: MemberId,
     process: u32,
     signature: OnceLock<Signature>,
+    /// The first tree of a table or index that it has read.
+    first_tree: OnceLock<TreeId>,
     joined_at: OnceLock<Instant>,
     /// Set with the snapshot.
     role: OnceLock<Role>,
@@ -38,6 +41,7 @@ impl Participant {
             tracker,
             process,
             signature: OnceLock::new(),
+            first_tree: OnceLock::new(),
             joined_at: OnceLock::new(),
             role: OnceLock::new(),
             has_write_conflict: AtomicBool::new(false),
@@ -130,6 +134,10 @@ impl Participant {
 
     /// Records a read of the state at `at`. 40001 if the transaction cannot commit.
     pub(crate) fn read(&self, target: Target, span: Span<'_>, at: Lsn) -> Result<()> {
+        let (Target::Rows(tree) | Target::Existence(tree)) = target;
+        if tree != CATALOG_TREE {
+            self.first_tree.get_or_init(|| tree);
+        }
         self.tracker.state.lock().conflicts.read(self.id, target, span, at)
     }
 
@@ -202,7 +210,7 @@ impl Participant {
         let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
         if let Some(&signature) = self.signature.get() {
             if has_failed && !held_turn {
-                admission.retries.fail(signature, *joined_at, Instant::now());
+                admission.retries.fail(signature, self.first_tree.get().copied(), *joined_at, Instant::now());
             } else {
                 admission.retries.end(signature, joined_at.elapsed(), held_turn);
             }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::interrupt::{Interrupt, Signature};
-use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
 use super::rows;
@@ -202,7 +202,7 @@ fn retries_are_told_from_other_transactions() {
     let earns = |step: Duration, then: &dyn Fn(&mut Retries), signature: Signature, at: Instant| {
         let mut retries = Retries::default();
         for began in (0..FAILURES_BEFORE_TURN).map(|number| start + step * number) {
-            retries.fail(own, began, began + attempt);
+            retries.fail(own, None, began, began + attempt);
             retries.end(own, attempt / 10, true);
         }
         then(&mut retries);
@@ -215,7 +215,23 @@ fn retries_are_told_from_other_transactions() {
     assert!(!earns(attempt, &|retries| retries.end(own, attempt, false), own, now));
     assert!(!earns(attempt, &|retries| (0..10).for_each(|_| retries.end(own, ALLOWANCE / 10, true)), own, now));
     let crowd = |retries: &mut Retries| {
-        (1..=SERIES_LIMIT as u64).for_each(|hash| retries.fail(Signature { hash, ..own }, now, now + attempt));
+        (1..=SERIES_LIMIT as u64).for_each(|hash| retries.fail(Signature { hash, ..own }, None, now, now + attempt));
     };
     assert!(!earns(attempt, &crowd, own, now));
+}
+
+#[test]
+fn quick_retries_outlive_ddl_unless_their_tables_are_new() {
+    let earns = |root: fn(u32) -> u64| {
+        let (mut retries, attempt, start) = (Retries::default(), Duration::from_millis(5), Instant::now());
+        let signature = |number: u32| Signature { database: 0, hash: 0, catalog_version: u64::from(number) };
+        for number in 0..FAILURES_BEFORE_TURN {
+            let began = start + attempt * number;
+            retries.fail(signature(number), Some(TreeId(PageNo(root(number)))), began, began + attempt);
+        }
+        retries.earned_turn(signature(FAILURES_BEFORE_TURN), start + attempt * FAILURES_BEFORE_TURN).is_some()
+    };
+    assert!(earns(|_| 100));
+    assert!(!earns(u64::from));
+    assert!(!earns(|number| u64::from(number / 3)));
 }

@@ -184,10 +184,22 @@ fn a_session_that_keeps_failing_runs_alone() {
 #[test]
 fn a_transaction_that_keeps_failing_in_new_sessions_runs_alone() {
     let world = World::new(256);
-    let gets_through = (1..=20).any(|process| {
-        let tree = world.tree();
+    assert!(gets_through(&world, |_| (world.tree(), 1)));
+}
+
+#[test]
+fn a_transaction_that_keeps_failing_beside_ddl_runs_alone() {
+    let world = World::new(256);
+    let tree = world.tree();
+    assert!(gets_through(&world, |process| (tree, u64::from(process))));
+}
+
+/// Whether a pivot commits in one of 20 sessions. `attempt` gives the tree and the catalog's version for each.
+fn gets_through(world: &World, attempt: impl Fn(u32) -> (TreeId, u64)) -> bool {
+    (1..=20).any(|process| {
+        let (tree, catalog_version) = attempt(process);
         let (pivot, rival) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
-        pivot.interrupt().set_signature(Signature { database: 0, hash: 1, catalog_version: 1 });
+        pivot.interrupt().set_signature(Signature { database: 0, hash: 1, catalog_version });
         rival.interrupt().set_lock_timeout_ms(1);
         derive(&pivot, tree, b"x", b"y").expect("no conflict");
         match derive(&rival, tree, b"y", b"x") {
@@ -196,6 +208,5 @@ fn a_transaction_that_keeps_failing_in_new_sessions_runs_alone() {
         }
         std::thread::sleep(Duration::from_millis(70));
         world.commit(&pivot).is_ok()
-    });
-    assert!(gets_through);
+    })
 }
