@@ -24,7 +24,8 @@ pub struct Run {
     blocks: Vec<Block>,
     first_keys: Vec<u8>,
     last_key: Vec<u8>,
-    bloom: Option<Bloom>,
+    /// Each with the first of the blocks that it covers.
+    filters: Vec<(usize, Bloom)>,
     entries: u64,
     /// The block that a lookup read last: the next one often falls into it.
     recent: Mutex<Option<(usize, Vec<u8>)>>,
@@ -40,7 +41,7 @@ impl Run {
     pub fn memory_bytes(&self) -> usize {
         self.blocks.len() * size_of::<Block>()
             + self.first_keys.len()
-            + self.bloom.as_ref().map_or(0, Bloom::bytes)
+            + self.filters.iter().map(|(_, bloom)| bloom.bytes()).sum::<usize>()
             + BLOCK_BYTES
     }
 
@@ -72,9 +73,39 @@ impl Run {
         self.file.read(self.blocks[block].place, payload)
     }
 
+    fn is_filtered_out(&self, key: &[u8]) -> bool {
+        let Some((_, later)) = self.filters.split_first() else { return false };
+        !self.filters[later.partition_point(|(block, _)| self.first_key(*block) <= key)].1.may_hold(key)
+    }
+
+    /// Extends a run that was written for lookups. `write` pushes at most `count` keys, all above those of the run. After an error
+    /// the run has its former entries.
+    pub fn append(
+        &mut self,
+        count: usize,
+        write: impl FnOnce(&mut RunWriter) -> Result<(), SpillError>,
+    ) -> Result<(), SpillError> {
+        assert!(!self.filters.is_empty(), "the run was not written for lookups");
+        let mut writer =
+            RunWriter { is_indexed: true, bloom: Some(Bloom::new(count)), ..RunWriter::sequential(&self.file) };
+        write(&mut writer)?;
+        let tail = writer.finish()?;
+        if tail.entries == 0 {
+            return Ok(());
+        }
+        assert!(self.entries == 0 || tail.first_key(0) > self.last_key.as_slice(), "keys of a run must ascend");
+        let (blocks, key_bytes) = (self.blocks.len(), self.first_keys.len());
+        self.filters.extend(tail.filters.into_iter().map(|(block, bloom)| (blocks + block, bloom)));
+        self.blocks.extend(tail.blocks.iter().map(|block| Block { key_start: key_bytes + block.key_start, ..*block }));
+        self.first_keys.extend(tail.first_keys);
+        self.last_key = tail.last_key;
+        self.entries += tail.entries;
+        Ok(())
+    }
+
     /// Looks a key up: `None` when the run does not know it, `Some(None)` when it is deleted.
     pub fn get(&self, key: &[u8]) -> Result<Option<Option<Vec<u8>>>, SpillError> {
-        if key > self.last_key.as_slice() || self.bloom.as_ref().is_some_and(|bloom| !bloom.may_hold(key)) {
+        if key > self.last_key.as_slice() || self.is_filtered_out(key) {
             return Ok(None);
         }
         let Some(block) = self.block_of(key) else { return Ok(None) };
@@ -205,7 +236,7 @@ impl RunWriter {
             blocks: self.blocks,
             first_keys: self.first_keys,
             last_key: self.last_key,
-            bloom: self.bloom,
+            filters: self.bloom.into_iter().map(|bloom| (0, bloom)).collect(),
             entries: self.entries,
             recent: Mutex::new(None),
         })

@@ -103,5 +103,5 @@ fn too_large(bytes: usize) -> SqlError {
         .with_detail(format!(
             "Its commit would take about {bytes} bytes of WAL at once; {BATCH_LIMIT_BYTES} are allowed."
         ))
-        .with_hint("Split it into several transactions.")
+        .with_hint("Split it into several transactions, or create and load the table in one transaction.")
 }

@@ -68,6 +68,10 @@ impl ChangedKeys {
         self.is_watching.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_watched(&self, tree: TreeId) -> bool {
+        self.trees.lock().contains_key(&tree)
+    }
+
     pub(crate) fn unwatch(&self, tree: TreeId, watcher: Watcher) {
         let mut trees = self.trees.lock();
         let Some(changes) = trees.get_mut(&tree) else { return };

@@ -1,11 +1,13 @@
 //! [`Runs`]: the segments of the overlay that are on local disk, oldest first.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_storage::TreeId;
 use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
+use bytes::Bytes;
 
 use super::writes::{Write, spill_failed, spilled_key};
 
@@ -20,8 +22,8 @@ const MERGE_RUNS: usize = 8;
 pub(super) struct SpilledRun {
     start: Sequence,
     run: Arc<Run>,
-    /// The trees that it has writes to, ascending.
-    trees: Vec<TreeId>,
+    /// The trees that it has writes to, each with its greatest key.
+    trees: BTreeMap<TreeId, Vec<u8>>,
     /// How often its writes were merged.
     level: u32,
 }
@@ -38,10 +40,10 @@ impl SpilledRun {
         if entries.peek().is_none() {
             return Ok(None);
         }
-        let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, Vec::new());
-        for (tree, key, write) in entries {
-            if trees.last() != Some(&tree) {
-                trees.push(tree);
+        let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, BTreeMap::new());
+        while let Some((tree, key, write)) = entries.next() {
+            if entries.peek().is_none_or(|(next, ..)| *next != tree) {
+                trees.insert(tree, key.to_vec());
             }
             run.push(&spilled_key(tree, key), write.value().map(|value| &**value)).map_err(spill_failed)?;
         }
@@ -49,7 +51,7 @@ impl SpilledRun {
     }
 
     fn has(&self, starts: &Range<Sequence>, tree: TreeId) -> bool {
-        starts.contains(&self.start) && self.trees.binary_search(&tree).is_ok()
+        starts.contains(&self.start) && self.trees.contains_key(&tree)
     }
 }
 
@@ -68,6 +70,36 @@ impl Runs {
         self.0.extend(newer);
     }
 
+    /// Whether all writes to a tree are below a key.
+    pub(super) fn end_before(&self, tree: TreeId, key: &[u8]) -> bool {
+        self.0.iter().filter_map(|run| run.trees.get(&tree)).all(|last| last.as_slice() < key)
+    }
+
+    /// Appends ascending rows, which are above all writes to their tree, to a run that starts at `since` or later. False if no such
+    /// run ends with that tree and is without readers.
+    pub(super) fn append(&mut self, since: Sequence, tree: TreeId, rows: &[(&[u8], Bytes)]) -> Result<bool> {
+        let Some((last_key, _)) = rows.last() else { return Ok(true) };
+        for spilled in self.0.iter_mut().rev().take_while(|spilled| spilled.start >= since) {
+            if spilled.trees.last_key_value().is_some_and(|(last, _)| *last == tree)
+                && let Some(run) = Arc::get_mut(&mut spilled.run)
+            {
+                let mut name = spilled_key(tree, &[]);
+                let prefix_bytes = name.len();
+                let write = |writer: &mut RunWriter| {
+                    rows.iter().try_for_each(|(key, value)| {
+                        name.truncate(prefix_bytes);
+                        name.extend_from_slice(key);
+                        writer.push(&name, Some(&value[..]))
+                    })
+                };
+                run.append(rows.len(), write).map_err(spill_failed)?;
+                spilled.trees.insert(tree, last_key.to_vec());
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Drops the runs that start at a position or later.
     pub(super) fn drop_from(&mut self, position: Sequence) {
         self.0.truncate(self.0.partition_point(|run| run.start < position));
@@ -76,14 +108,14 @@ impl Runs {
     /// Forgets the writes to temporary trees.
     pub(super) fn forget_temporary(&mut self) {
         self.0.retain_mut(|run| {
-            run.trees.retain(|tree| !tree.is_temporary());
+            run.trees.retain(|tree, _| !tree.is_temporary());
             !run.trees.is_empty()
         });
     }
 
     /// The trees that have writes here, some of them several times.
     pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
-        self.0.iter().flat_map(|run| &run.trees).copied()
+        self.0.iter().flat_map(|run| run.trees.keys()).copied()
     }
 
     /// The newest write to a key in the runs with these starts.
@@ -122,9 +154,12 @@ impl Runs {
             let entries = runs.iter().map(|run| run.run.entries()).sum();
             let merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run)).map_err(spill_failed)?;
             let run = Arc::new(merge.into_run(space, Some(entries), true).map_err(spill_failed)?);
-            let mut trees: Vec<TreeId> = runs.iter().flat_map(|run| &run.trees).copied().collect();
-            trees.sort_unstable();
-            trees.dedup();
+            let mut trees = BTreeMap::<TreeId, Vec<u8>>::new();
+            for (tree, last) in runs.iter().flat_map(|run| &run.trees) {
+                if trees.get(tree).is_none_or(|known| known < last) {
+                    trees.insert(*tree, last.clone());
+                }
+            }
             self.0[first] = SpilledRun { start: runs[0].start, run, trees, level: level + 1 };
             self.0.drain(first + 1..end);
             end = first + 1;

@@ -45,7 +45,7 @@ pub(crate) fn spill_failed(error: SpillError) -> SqlError {
         SpillError::Limit { limit_bytes } => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "transaction is too large")
                 .with_detail(format!("Uncommitted writes on disk would exceed {limit_bytes} bytes."))
-                .with_hint("Split it into several transactions, or load into a new table with COPY.")
+                .with_hint("Split it into several transactions, or create and load the table in one transaction.")
         }
         SpillError::Share { used_bytes, free_bytes } => {
             let (used, free) = (used_bytes / 1024, free_bytes / 1024);

@@ -365,7 +365,7 @@ impl Statements for EngineTransaction {
         if self.begin_write(state, id, tree, size)? {
             rows.iter().try_for_each(|(key, _)| state.overlay.note_nested_write(id, tree, key))?;
         }
-        state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))
+        state.overlay.put_all(tree, rows, || self.engine.sequencer.changed_keys.is_watched(tree))
     }
 
     fn written_keys(&self, id: StatementId, tree: TreeId) -> Result<Option<Vec<Bytes>>> {

@@ -16,11 +16,16 @@
 //! A layer may span savepoints, since a transaction can have thousands and each layer costs a lookup. It then has an undo log. A run
 //! spans none: a layer is cut at its savepoints when it is written out.
 //!
+//! A load in key order bypasses the layers: its batches are appended to a run. They hide no other write, so their place among the
+//! segments of their statement does not matter.
+//!
 //! An open scan keeps the maps that it reads in memory even after they have been written out.
 
 pub(super) mod change_queue;
 mod layer;
 pub(super) mod reservations;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,7 +41,7 @@ use smallvec::SmallVec;
 
 use self::layer::Layer;
 pub(super) use self::layer::entry_bytes;
-use super::runs::{Runs, Sequence};
+use super::runs::{Runs, Sequence, SpilledRun};
 use super::spilling::{Charge, Spilling};
 use super::writes::{TreeWrites, Write, Writes, spilled_key};
 
@@ -46,6 +51,11 @@ const ALL: Range<Sequence> = 0..Sequence::MAX;
 /// A tree that exists only here. For each key written by a statement nested in another writer, it holds the greatest id of such
 /// statements. As ordinary writes, its entries are spilled and rolled back with the rows.
 const NESTED_WRITERS: TreeId = TreeId(PageNo(u64::MAX - 1));
+
+/// The memory of the layers from which on a load bypasses them.
+const LOAD_BYTES: usize = 16 << 20;
+/// The keys and values of the smallest batch that counts as part of a load.
+const LOAD_BATCH_BYTES: usize = 256 << 10;
 
 /// See the module.
 pub(crate) struct Overlay {
@@ -264,10 +274,10 @@ impl Overlay {
         self.layers.iter().any(|layer| layer.tree(tree).is_some()) || self.runs.trees().any(|spilled| spilled == tree)
     }
 
-    /// True when nothing was written to a tree from this key on, as far as that can be told at once.
+    /// True when nothing was written to a tree from this key on.
     pub(crate) fn ends_before(&self, tree: TreeId, key: &[u8]) -> bool {
         let mut last_keys = self.layers.iter().filter_map(|layer| layer.tree(tree)?.last_key_value());
-        last_keys.all(|(last, _)| **last < *key) && self.runs.trees().all(|spilled| spilled != tree)
+        last_keys.all(|(last, _)| **last < *key) && self.runs.end_before(tree, key)
     }
 }
 
@@ -278,8 +288,38 @@ impl Overlay {
         self.write_all(tree, std::iter::once((key, write)))
     }
 
-    /// [`Overlay::write`] for many keys of one tree.
-    pub(crate) fn write_all<'k>(&mut self, tree: TreeId, rows: impl Iterator<Item = (&'k [u8], Write)>) -> Result<()> {
+    /// [`Overlay::write`] for many rows of one tree. A watched tree's rows stay in memory while they fit, as only there can its
+    /// watchers read them.
+    pub(crate) fn put_all(
+        &mut self,
+        tree: TreeId,
+        rows: Vec<(&[u8], Bytes)>,
+        is_watched: impl FnOnce() -> bool,
+    ) -> Result<()> {
+        let space = if self.continues_load(tree, &rows) && !is_watched() { self.space() } else { None };
+        let Some(space) = space else {
+            return self.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))));
+        };
+        if !self.runs.append(self.newest_boundary(), tree, &rows)? {
+            self.spill(&space)?;
+            let writes: Vec<_> = rows.into_iter().map(|(key, value)| (key, Write::Put(value))).collect();
+            let entries = writes.iter().map(|(key, write)| (tree, *key, write));
+            let run = SpilledRun::write(self.sequence, writes.len(), entries, &space)?;
+            self.runs.extend(run.into_iter().collect());
+        }
+        Ok(())
+    }
+
+    /// Whether the rows are a large batch of a large transaction, and ascend from above all writes to their tree.
+    fn continues_load(&self, tree: TreeId, rows: &[(&[u8], Bytes)]) -> bool {
+        (self.bytes >= LOAD_BYTES || !self.runs.is_empty())
+            && !tree.is_temporary()
+            && rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() >= LOAD_BATCH_BYTES
+            && self.ends_before(tree, rows[0].0)
+            && rows.is_sorted_by(|before, row| before.0 < row.0)
+    }
+
+    fn write_all<'k>(&mut self, tree: TreeId, rows: impl Iterator<Item = (&'k [u8], Write)>) -> Result<()> {
         for (key, write) in rows {
             let added = entry_bytes(key, Some(&write));
             if !self.charge.covers(self.bytes + added) {
@@ -301,10 +341,16 @@ impl Overlay {
         self.write(NESTED_WRITERS, &name, Write::Put(Bytes::copy_from_slice(&id.0.to_be_bytes())))
     }
 
+    /// The newest open statement or savepoint.
+    #[inline]
+    fn newest_boundary(&self) -> Sequence {
+        self.statements.last().max(self.savepoints.last()).copied().unwrap_or(0)
+    }
+
     /// The newest layer, which starts after all open statements and savepoints.
     #[inline]
     fn writable_layer(&mut self) -> &mut Layer {
-        let newest = self.statements.last().max(self.savepoints.last()).copied().unwrap_or(0);
+        let newest = self.newest_boundary();
         if self.layers.last().is_none_or(|layer| layer.start() < newest) {
             self.layers.push(Layer::new(self.sequence, std::mem::take(&mut self.spare)));
         }
@@ -316,8 +362,21 @@ impl Overlay {
         if self.charge.grow(self.bytes + added) {
             return Ok(());
         }
+        let Some(space) = self.space() else { return Err(self.spilling.too_large()) };
+        self.spill(&space)?;
+        // One write may be longer than the memory of all.
+        self.charge.force(added);
+        Ok(())
+    }
+
+    /// `None` on a compute without a spill directory.
+    fn space(&mut self) -> Option<Arc<SpillSpace>> {
         self.space = self.space.take().or_else(|| self.spilling.new_space());
-        let Some(space) = &self.space else { return Err(self.spilling.too_large()) };
+        self.space.clone()
+    }
+
+    /// Turns all layers into runs.
+    fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<()> {
         let (statements, savepoints) = (&self.statements, &self.savepoints);
         let separated = |older, newer| separates(statements, older, newer) || separates(savepoints, older, newer);
         self.runs.compact(separated, space)?;
@@ -329,8 +388,6 @@ impl Overlay {
         self.runs.extend(written);
         self.layers.clear();
         self.count_bytes();
-        // One write may be longer than the memory of all.
-        self.charge.force(added);
         Ok(())
     }
 }
@@ -341,6 +398,6 @@ impl Spilling {
     fn too_large(&self) -> SqlError {
         SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "transaction is too large")
             .with_detail(format!("Its uncommitted writes would exceed {} bytes.", self.limit_bytes()))
-            .with_hint("Split it into several transactions, or load into a new table with COPY.")
+            .with_hint("Split it into several transactions, or create and load the table in one transaction.")
     }
 }
