@@ -160,6 +160,9 @@ fn define(session: &mut Session, random: &mut Random, round: u64) {
             // Ends in the middle of a page run, by a key that comes twice.
             let twice = format!("{rows}5\ttwice\n");
             run(session, &format!("COPY {name} FROM STDIN"), Some(&twice)).expect_err("a key comes twice");
+            must(session, &format!("BEGIN; TRUNCATE {name}"));
+            run(session, &format!("COPY {name} FROM STDIN"), Some(&twice)).expect_err("also in a bulk load");
+            must(session, "ROLLBACK");
         }
         2 => {
             let made = format!("CREATE TABLE {name} AS SELECT aid, abalance, repeat('q', 50) AS t FROM accounts");

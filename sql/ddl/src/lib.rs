@@ -69,7 +69,6 @@ pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
-pub use self::tables::truncate::refill;
 use self::transaction::DdlTransaction;
 use self::trigger::event::commands::dispatch_and_collect;
 pub use self::trigger::event::journal::DdlEffects;

@@ -10,7 +10,7 @@
 //! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL | go ahead |
 //! | ATTACH PARTITION, a new partition | do not prune | go ahead |
 //! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001 | 40001 |
-//! | the same rows in new trees: another primary key, COPY into an emptied table | use the old trees | 40001 |
+//! | the same rows in new trees: another primary key | use the old trees | 40001 |
 //! | rows computed anew: ALTER TYPE, a volatile default, REFRESH | 40001 | 40001 |
 //!
 //! The transaction's own DDL works on the newest rows. Its indexes and keys are treated alike if those differ from the

@@ -6,24 +6,13 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
-use alluvium_syntax::ast::{self, RelationRef, Truncate};
+use alluvium_syntax::ast::Truncate;
 use alluvium_types::functions::system::information::SequencePosition;
 
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
-use crate::{DdlContext, in_statement};
 
 /// TRUNCATE.
 pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> Result<()> {
-    empty(work, statement, false)
-}
-
-/// Gives new trees to a table that the session has found empty and is about to fill.
-pub fn refill(name: &ast::QualifiedName, context: &DdlContext<'_>) -> Result<()> {
-    let tables = vec![RelationRef { name: name.clone(), only: true }];
-    in_statement(context, |work| empty(work, &Truncate { tables, restart_identity: false, cascade: false }, true))
-}
-
-fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -> Result<()> {
     let mut tables = Vec::new();
     for target in &statement.tables {
         let name = qualified(&target.name, work)?;
@@ -54,28 +43,25 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
             }
         }
     }
-    // Nothing can refer to the rows of an empty table.
-    if !is_refill {
-        // A subscription checks no foreign keys, and leaves out a table whose initial copy is newer than the TRUNCATE.
-        if !work.context.eval.session.system_information().is_applying_change() {
-            add_referencing(work, &mut tables, statement.cascade)?;
-        }
-        work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
-        work.capture_truncate(&tables, statement)?;
+    // A subscription checks no foreign keys, and leaves out a table whose initial copy is newer than the TRUNCATE.
+    if !work.context.eval.session.system_information().is_applying_change() {
+        add_referencing(work, &mut tables, statement.cascade)?;
     }
+    work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
+    work.capture_truncate(&tables, statement)?;
     for &oid in &tables {
         let table =
             work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
         work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
-        emptied.truncations += u64::from(!is_refill);
+        emptied.truncations += 1;
         work.put_table(emptied)?;
         if statement.restart_identity {
             let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();
             owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;
         }
     }
-    if is_refill { Ok(()) } else { work.fire_truncate_triggers(&tables, TriggerTiming::After) }
+    work.fire_truncate_triggers(&tables, TriggerTiming::After)
 }
 
 /// Tables that refer to those truncated must be truncated with them.

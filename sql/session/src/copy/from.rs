@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy};
-use alluvium_catalog::{Oid, Privilege, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
+use alluvium_base::store::OpenStatement;
+use alluvium_catalog::{Oid, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
 use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::plan::Node;
@@ -98,14 +98,7 @@ impl Session {
             return Err(error.with_hint("Use INSERT statements instead."));
         }
         let suspension = &runner.context.interrupt.suspension;
-        let may_suspend = suspension.spend();
-        // Only the first attempt tries to get new trees, so its failure need not forbid a second one.
-        let table = if !suspension.has_request() && self.give_new_trees(&table)? {
-            self.copied_table(table_name, "to")?
-        } else {
-            suspension.allow(u32::from(may_suspend));
-            table
-        };
+        suspension.allow(u32::from(suspension.spend()));
         let positions = column_positions(&table, columns)?;
         // What an INSERT of one row of parameters would do with defaults, coercions and checks, COPY does.
         let names: Vec<String> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
@@ -141,46 +134,6 @@ impl Session {
         let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
         self.context.count_written(alluvium_planner::StatementKind::Insert, rows);
         Ok(format!("COPY {rows}"))
-    }
-
-    /// An empty table that no other session uses is given new trees, as TRUNCATE does: trees of this transaction
-    /// are loaded in bulk, without holding all rows in memory until the commit. Whether it was done; when not,
-    /// the rows go the way of INSERT.
-    pub(crate) fn give_new_trees(&mut self, table: &Arc<Table>) -> Result<bool> {
-        let transaction = self.transaction()?.clone();
-        let catalog = self.context.catalog()?;
-        if transaction.is_own_tree(table.tree)
-            || !table.triggers.is_empty()
-            || table.is_partitioned()
-            || transaction.options().read_only
-            || self.context.tables_in_use().contains(&table.oid)
-            || !catalog.has_privilege(self.context.role(), table.oid, Privilege::Truncate)
-        {
-            return Ok(false);
-        }
-        let key = self.context.lock_space | u64::from(table.oid);
-        let is_empty_under = |mode: TableLockMode| -> Result<bool> {
-            if !transaction.lock_table(key, mode, WaitPolicy::Skip)?
-                || !self.context.catalog()?.table(table.oid).is_some_and(|newest| Arc::ptr_eq(newest, table))
-            {
-                return Ok(false);
-            }
-            let statement = transaction.begin_statement_at_newest()?;
-            let has_rows = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?.advance()?;
-            Ok(!has_rows)
-        };
-        // The first look holds up no reader or writer. Its lock only keeps the tree from being dropped.
-        if !transaction.keep_locks_if(&mut || {
-            Ok(is_empty_under(TableLockMode::RowExclusive)? && is_empty_under(TableLockMode::AccessExclusive)?)
-        })? {
-            return Ok(false);
-        }
-        // The schema may have been renamed meanwhile.
-        let catalog = self.context.catalog()?;
-        let schema = catalog.schema_name(table.schema).unwrap_or("public");
-        let name = QualifiedName::new(Some(schema), &table.name);
-        self.runner()?.with_ddl(|context| alluvium_ddl::refill(&name, context))?;
-        Ok(true)
     }
 
     /// Also answers the number of columns.

@@ -100,7 +100,6 @@ impl WorkerSession {
         read: &mut dyn FnMut() -> Result<Option<Bytes>>,
     ) -> Result<()> {
         let runner = self.runner()?;
-        self.session.give_new_trees(&lock_table(&runner, *oid, name)?)?;
         let target = Target::new(lock_table(&runner, *oid, name)?, name, columns, &[])?;
         let progress = {
             let _frame = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
