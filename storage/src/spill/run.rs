@@ -24,8 +24,9 @@ pub struct Run {
     blocks: Vec<Block>,
     first_keys: Vec<u8>,
     last_key: Vec<u8>,
-    /// Each with the first of the blocks that it covers.
-    filters: Vec<(usize, Bloom)>,
+    bloom: Option<Bloom>,
+    /// The blocks that the filter covers. Appended ones have none, so that a load needs no memory for each key.
+    filtered_blocks: usize,
     entries: u64,
     /// The block that a lookup read last: the next one often falls into it.
     recent: Mutex<Option<(usize, Vec<u8>)>>,
@@ -37,11 +38,16 @@ impl Run {
         self.entries
     }
 
+    /// Its approximate size on disk. A long value counts as one block.
+    pub fn disk_bytes(&self) -> usize {
+        self.blocks.len() * BLOCK_BYTES
+    }
+
     /// Bytes that it takes in memory.
     pub fn memory_bytes(&self) -> usize {
         self.blocks.len() * size_of::<Block>()
             + self.first_keys.len()
-            + self.filters.iter().map(|(_, bloom)| bloom.bytes()).sum::<usize>()
+            + self.bloom.as_ref().map_or(0, Bloom::bytes)
             + BLOCK_BYTES
     }
 
@@ -74,28 +80,22 @@ impl Run {
     }
 
     fn is_filtered_out(&self, key: &[u8]) -> bool {
-        let Some((_, later)) = self.filters.split_first() else { return false };
-        !self.filters[later.partition_point(|(block, _)| self.first_key(*block) <= key)].1.may_hold(key)
+        self.bloom.as_ref().is_some_and(|bloom| !bloom.may_hold(key))
+            && (self.filtered_blocks == self.blocks.len() || key < self.first_key(self.filtered_blocks))
     }
 
-    /// Extends a run that was written for lookups. `write` pushes at most `count` keys, all above those of the run. After an error
-    /// the run has its former entries.
-    pub fn append(
-        &mut self,
-        count: usize,
-        write: impl FnOnce(&mut RunWriter) -> Result<(), SpillError>,
-    ) -> Result<(), SpillError> {
-        assert!(!self.filters.is_empty(), "the run was not written for lookups");
-        let mut writer =
-            RunWriter { is_indexed: true, bloom: Some(Bloom::new(count)), ..RunWriter::sequential(&self.file) };
+    /// Extends a run that was written for lookups. `write` pushes keys above those of the run. After an error the run has its
+    /// former entries.
+    pub fn append(&mut self, write: impl FnOnce(&mut RunWriter) -> Result<(), SpillError>) -> Result<(), SpillError> {
+        assert!(self.bloom.is_some(), "the run was not written for lookups");
+        let mut writer = RunWriter { is_indexed: true, ..RunWriter::sequential(&self.file) };
         write(&mut writer)?;
         let tail = writer.finish()?;
         if tail.entries == 0 {
             return Ok(());
         }
         assert!(self.entries == 0 || tail.first_key(0) > self.last_key.as_slice(), "keys of a run must ascend");
-        let (blocks, key_bytes) = (self.blocks.len(), self.first_keys.len());
-        self.filters.extend(tail.filters.into_iter().map(|(block, bloom)| (blocks + block, bloom)));
+        let key_bytes = self.first_keys.len();
         self.blocks.extend(tail.blocks.iter().map(|block| Block { key_start: key_bytes + block.key_start, ..*block }));
         self.first_keys.extend(tail.first_keys);
         self.last_key = tail.last_key;
@@ -233,10 +233,11 @@ impl RunWriter {
         self.close_block()?;
         Ok(Run {
             file: self.file,
+            filtered_blocks: self.blocks.len(),
             blocks: self.blocks,
             first_keys: self.first_keys,
             last_key: self.last_key,
-            filters: self.bloom.into_iter().map(|bloom| (0, bloom)).collect(),
+            bloom: self.bloom,
             entries: self.entries,
             recent: Mutex::new(None),
         })

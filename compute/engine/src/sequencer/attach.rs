@@ -6,7 +6,8 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::btree::{self, PageWriter, ReplacementNeeds};
-use alluvium_storage::{Lsn, PageNo};
+use alluvium_storage::bulk::BulkTree;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::commit::{BATCH_LIMIT_BYTES, refused};
 use super::rebuilt::RebuiltLeaves;
@@ -17,6 +18,8 @@ pub(crate) struct LargeBatch<'a> {
     /// The trees that it makes visible and drops; its writes are in the other fields.
     pub(crate) commit: &'a Commit,
     pub(crate) rebuilt: &'a [RebuiltLeaves],
+    /// The new contents of trees that were empty.
+    pub(crate) built: &'a [(TreeId, BulkTree)],
     /// Writes that go the way of small commits: few, in memory. Not to trees that were rebuilt.
     pub(crate) direct: &'a [CommitTree],
     /// Page numbers taken and not used.
@@ -28,6 +31,8 @@ pub(crate) enum Attached {
     Done(Lsn),
     /// Nothing was applied: these leaves (tree, position) are not any more what they were built from.
     Stale(Vec<(usize, usize)>),
+    /// Nothing was applied: a tree that was built whole is no longer empty.
+    NotEmpty,
     /// Nothing was applied: bring the page to memory.
     NotResident(PageNo),
     /// Nothing was applied: make room for so many pages.
@@ -37,13 +42,17 @@ pub(crate) enum Attached {
 impl Sequencer {
     /// One attempt. The caller has gathered the inner pages, and holds the pins.
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
-        let mut stale = Vec::new();
+        let (mut stale, mut has_rows) = (Vec::new(), false);
         let outcome = {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
                 self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
                     // Leaves that are freed go there.
                     writer.latest(alluvium_storage::page::meta::META_PAGE)?;
+                    for (tree, _) in batch.built {
+                        let root = writer.latest(tree.0)?;
+                        has_rows |= root.slot_count() > 0;
+                    }
                     let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
                     for (number, tree) in batch.rebuilt.iter().enumerate() {
                         for (position, leaf) in tree.iter() {
@@ -55,7 +64,7 @@ impl Sequencer {
                             }
                         }
                     }
-                    if !stale.is_empty() {
+                    if has_rows || !stale.is_empty() {
                         return Err(SequencerError::Stale);
                     }
                     let log_bytes: usize = needs.iter().map(ReplacementNeeds::log_bytes_bound).sum();
@@ -69,7 +78,10 @@ impl Sequencer {
                         .collect::<Result<Vec<_>, _>>()?;
                     let freed = batch.unused.len() / alluvium_storage::page::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
-                    self.check_room_with(&prepared, true, rebuilt + freed + writer.feed_pages)?;
+                    self.check_room_with(&prepared, true, rebuilt + batch.built.len() + freed + writer.feed_pages)?;
+                    for (tree, built) in batch.built {
+                        writer.apply(tree.0, &built.attach_op())?;
+                    }
                     for tree in batch.rebuilt {
                         tree.iter()
                             .try_for_each(|(_, leaf)| btree::replace_leaf(writer, tree.tree, &leaf.replacement))?;
@@ -90,6 +102,7 @@ impl Sequencer {
                 self.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 Ok(Attached::Done(lsn))
             }
+            Err(SequencerError::Stale) if has_rows => Ok(Attached::NotEmpty),
             Err(SequencerError::Stale) => Ok(Attached::Stale(stale)),
             Err(SequencerError::NotResident(page)) => Ok(Attached::NotResident(page)),
             Err(SequencerError::NoRoom(pages)) => Ok(Attached::NoRoom(pages)),

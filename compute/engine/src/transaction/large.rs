@@ -12,6 +12,9 @@
 //! changed leaves are few or no longer get fewer. A load puts very many rows into one leaf's range: the new leaves among which
 //! no other row has appeared are used again.
 //!
+//! A load beyond the size of the cache into an empty tree is built whole, with its inner pages, and only the root is written inside.
+//! Its size is then bound neither by the cache nor by the longest batch. If the tree gets rows meanwhile, the commit starts again.
+//!
 //! Values out of line are written outside too. Until the commit the tree of pending frees names all new pages: whatever
 //! ends the transaction before that, they are given back.
 
@@ -22,11 +25,12 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
 use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
-use alluvium_storage::bulk::{LeafRebuilder, SpareLeaf};
+use alluvium_storage::bulk::{BulkBuilder, BulkTree, LeafRebuilder, Pushed, SpareLeaf};
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
 use alluvium_storage::{PageNo, TreeId};
 
+use super::load::FILL_PERCENT;
 use super::sink::{LoadError, PageSink};
 use super::writes::{TreeWrites, Write, Writes};
 use crate::cache::{PinnedPage, SnapshotReader, thread_reads};
@@ -117,6 +121,22 @@ pub(super) fn commit(
     interrupt: &Arc<Interrupt>,
     commit: &Commit,
 ) -> Result<alluvium_storage::Lsn> {
+    // The second start still builds the trees that have stayed empty.
+    for builds_whole in [true, true, false] {
+        if let Some(lsn) = try_commit(engine, interrupt, commit, builds_whole)? {
+            return Ok(lsn);
+        }
+    }
+    unreachable!("the last start needs no tree to be empty")
+}
+
+/// `None`: a tree that was built whole has got rows, and nothing was committed.
+fn try_commit(
+    engine: &Arc<Engine>,
+    interrupt: &Arc<Interrupt>,
+    commit: &Commit,
+    builds_whole: bool,
+) -> Result<Option<alluvium_storage::Lsn>> {
     // Trees that this transaction has made are read like all others.
     engine.block_durable(engine.positions.applied())?;
     let mut work = Work {
@@ -125,13 +145,14 @@ pub(super) fn commit(
         sink: PageSink::new(engine.clone(), interrupt.clone()),
         rebuilt: Vec::new(),
         sources: Vec::new(),
+        built: Vec::new(),
         direct: Vec::new(),
         unused: BTreeSet::new(),
         attempts: 0,
         waits: thread_reads().waits(),
     };
-    let outcome = work.run(commit);
-    if outcome.is_err() {
+    let outcome = work.run(commit, builds_whole);
+    if !matches!(outcome, Ok(Some(_))) {
         engine.reclaim_later(work.sink.runs().iter().map(|run| run.pending_free()));
     }
     outcome
@@ -144,6 +165,7 @@ struct Work<'a> {
     rebuilt: Vec<RebuiltLeaves>,
     /// The writes that each of `rebuilt` was made from.
     sources: Vec<&'a Writes>,
+    built: Vec<(TreeId, BulkTree)>,
     direct: Vec<(TreeId, TreeWrites)>,
     /// Pages of what was rebuilt in vain.
     unused: BTreeSet<PageNo>,
@@ -162,7 +184,7 @@ struct Loaded {
 }
 
 impl<'a> Work<'a> {
-    fn run(&mut self, commit: &'a Commit) -> Result<alluvium_storage::Lsn> {
+    fn run(&mut self, commit: &'a Commit, builds_whole: bool) -> Result<Option<alluvium_storage::Lsn>> {
         let mut spilled = Vec::new();
         for tree in &commit.trees {
             // The tree of pending frees changes with every run of pages that is taken here.
@@ -170,6 +192,10 @@ impl<'a> Work<'a> {
                 |memory: &&TreeWrites| tree.tree == self.engine.sequencer.pending_frees_tree || is_small(memory);
             if let Some(memory) = tree.writes.in_memory().filter(is_direct) {
                 self.direct.push((tree.tree, memory.clone()));
+            } else if builds_whole && self.fills_empty_tree(&tree.writes)? {
+                let built = self.build_whole(&tree.writes)?;
+                spilled.push((tree.tree, built.rows));
+                self.built.push((tree.tree, built));
             } else {
                 self.rebuilt.push(RebuiltLeaves::new(tree.tree));
                 self.sources.push(&tree.writes);
@@ -180,8 +206,36 @@ impl<'a> Work<'a> {
         }
         self.sink.flush()?;
         let lsn = self.attach(commit)?;
-        self.engine.write_counts.add(&spilled);
+        if lsn.is_some() {
+            self.engine.write_counts.add(&spilled);
+        }
         Ok(lsn)
+    }
+
+    /// Whether the writes exceed the cache, and their tree is empty.
+    fn fills_empty_tree(&self, writes: &Writes) -> Result<bool> {
+        let cache = &self.engine.cache;
+        if writes.disk_bytes() <= cache.capacity_pages() as usize * PAGE_SIZE_BYTES {
+            return Ok(false);
+        }
+        let at = self.engine.positions.durable();
+        let _protected = cache.protect(at);
+        let reader = SnapshotReader::new(cache.clone(), at);
+        Ok(reader.page(writes.tree().0)?.slot_count() == 0)
+    }
+
+    /// Builds the tree that the writes make of an empty one.
+    fn build_whole(&mut self, writes: &Writes) -> Result<BulkTree> {
+        let mut builder = BulkBuilder::new(writes.tree(), FILL_PERCENT);
+        let mut cursor = writes.cursor(Bound::Unbounded, Bound::Unbounded, true)?;
+        while let Some((key, write)) = cursor.pop()? {
+            self.interrupt.check()?;
+            if let Some(value) = write.value() {
+                let pushed = builder.push(&mut self.sink, &key, value)?;
+                assert_eq!(pushed, Pushed::Added, "writes ascend");
+            }
+        }
+        Ok(builder.finish(&mut self.sink)?)
     }
 
     /// Builds what the writes of a range make of the leaves that they belong to. `spares` were built from the same writes, and
@@ -274,8 +328,8 @@ impl<'a> Work<'a> {
         Ok(Loaded { last_key: keys.pop().unwrap_or_default(), is_dense })
     }
 
-    /// Tries until no leaf has changed since it was built.
-    fn attach(&mut self, commit: &Commit) -> Result<alluvium_storage::Lsn> {
+    /// Tries until no leaf has changed since it was built. `None` as for [`try_commit`].
+    fn attach(&mut self, commit: &Commit) -> Result<Option<alluvium_storage::Lsn>> {
         let engine = self.engine;
         let (mut gate, mut stale_before) = (None, usize::MAX);
         loop {
@@ -318,7 +372,7 @@ impl<'a> Work<'a> {
     }
 
     /// Commits, or returns the replacements whose leaves have changed.
-    fn try_attach(&self, commit: &Commit) -> Result<ControlFlow<alluvium_storage::Lsn, Vec<(usize, usize)>>> {
+    fn try_attach(&self, commit: &Commit) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Vec<(usize, usize)>>> {
         let sequencer = &self.engine.sequencer;
         let mut pins = self.pin_inner_pages()?;
         let mut rooms = 0;
@@ -330,9 +384,11 @@ impl<'a> Work<'a> {
             }
             let direct = self.direct_with_upkeep();
             let gathered = sequencer.pin_for(&direct)?;
-            let batch = LargeBatch { commit, rebuilt: &self.rebuilt, direct: &direct, unused: &unused };
+            let batch =
+                LargeBatch { commit, rebuilt: &self.rebuilt, built: &self.built, direct: &direct, unused: &unused };
             match sequencer.attach_rebuilt(&batch)? {
-                Attached::Done(lsn) => return Ok(ControlFlow::Break(lsn)),
+                Attached::Done(lsn) => return Ok(ControlFlow::Break(Some(lsn))),
+                Attached::NotEmpty => return Ok(ControlFlow::Break(None)),
                 Attached::NotResident(page) => pins.push(self.engine.cache.load_current(page)?),
                 Attached::NoRoom(pages) if rooms < 4 => {
                     rooms += 1;

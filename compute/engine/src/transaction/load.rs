@@ -14,7 +14,7 @@ use super::sink::PageSink;
 use super::state::Shared;
 use crate::engine::Engine;
 
-const FILL_PERCENT: u8 = 90;
+pub(super) const FILL_PERCENT: u8 = 90;
 
 /// See the module.
 pub(super) struct Loader {

@@ -92,7 +92,7 @@ impl Runs {
                         writer.push(&name, Some(&value[..]))
                     })
                 };
-                run.append(rows.len(), write).map_err(spill_failed)?;
+                run.append(write).map_err(spill_failed)?;
                 spilled.trees.insert(tree, last_key.to_vec());
                 return Ok(true);
             }

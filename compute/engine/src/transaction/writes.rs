@@ -118,6 +118,11 @@ impl Writes {
         in_memory.chain(self.runs.iter().map(|run| run.entries())).sum()
     }
 
+    /// The approximate size of their runs, which hold other trees, too.
+    pub(super) fn disk_bytes(&self) -> usize {
+        self.runs.iter().map(|run| run.disk_bytes()).sum()
+    }
+
     /// [`Writes::in_memory`], to be kept.
     pub(crate) fn shared(&self) -> Option<Arc<TreeWrites>> {
         self.in_memory().map(|_| self.memory.clone())

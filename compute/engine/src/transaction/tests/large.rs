@@ -377,6 +377,36 @@ fn a_load_is_not_written_again_for_rows_that_others_insert_into_its_range() {
 }
 
 #[test]
+fn a_load_into_an_empty_tree_may_have_more_separators_than_the_cache_holds() {
+    let world = World::spilling(256, 1 << 20);
+    let (tree, mut model) = (world.tree(), Rows::new());
+    let (load, reader) = (world.begin(), world.begin_at(IsolationLevel::RepeatableRead));
+    statement(&load, StatementOutcome::Keep, || {
+        for row in 0..8000_u32 {
+            // Pairs differ early, which defeats prefix compression; the keys of a pair differ only at their end.
+            let key = [&(row / 2).to_be_bytes()[..], &[0; 2000], &[row as u8]].concat();
+            load.put(tree, &key, Bytes::new()).expect("put");
+            model.insert(key, Vec::new());
+        }
+    });
+    statement(&reader, StatementOutcome::Keep, || assert_rows(&reader, tree, &Rows::new()));
+    world.commit(&load).expect("commit");
+    statement(&reader, StatementOutcome::Keep, || assert_rows(&reader, tree, &Rows::new()));
+    reader.rollback();
+    check(&world, &[tree], &[&model]);
+}
+
+#[test]
+fn a_load_into_an_empty_tree_keeps_the_rows_that_arrive_during_its_commit() {
+    let world = World::spilling(400, 200_000);
+    let (tree, mut model) = (world.tree(), Rows::new());
+    let large = write_numbers(&world, tree, &mut model, (2..20_000).step_by(2), &[1; 400]);
+    let small = write_numbers(&world, tree, &mut model, [1, 7001].into_iter(), &[2; 400]);
+    commit_during(&world, &large, &small);
+    check(&world, &[tree], &[&model]);
+}
+
+#[test]
 fn leaves_that_merge_meanwhile_are_replaced_once() {
     let world = World::spilling(1000, 200_000);
     let (tree, mut model) = (world.tree(), Rows::new());
