@@ -33,10 +33,14 @@ pub enum InterruptReason {
 }
 
 /// The marks by which the retry of a serializable transaction is recognised in another session.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Signature {
     /// The OID of the database.
     pub database: u32,
+    /// The OID of the login role.
+    pub role: u32,
+    /// Whether that role is a superuser.
+    pub is_superuser: bool,
     /// A hash of the login role and the first statement without its literals.
     pub hash: u64,
     /// The version of the store's catalog at that statement.

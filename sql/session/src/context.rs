@@ -495,7 +495,13 @@ impl SessionContext {
         let marks = (self.login_role.oid, alluvium_syntax::without_literals(&query));
         let hash = foldhash::quality::FixedState::default().hash_one(marks);
         let catalog_version = self.server.store.catalog_version();
-        self.interrupt.set_signature(Signature { database: self.database, hash, catalog_version });
+        self.interrupt.set_signature(Signature {
+            database: self.database,
+            role: self.login_role.oid,
+            is_superuser: self.login_role.superuser,
+            hash,
+            catalog_version,
+        });
     }
 
     /// Whether the client has asked for notices of a severity.

@@ -5,6 +5,7 @@
 //! conflict out, and cannot fail. These waits are unknown to deadlock detection, so they end after a time.
 //!
 //! Any role can fail on purpose, so a turn holds up only its own database, whose turns together get only a share of the time.
+//! Beyond [`LONG_TURN`], the turn of an ordinary role holds up only the sessions of that role, which it could also terminate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,20 +27,20 @@ pub(super) const LONGEST_TURN: Duration = Duration::from_secs(600);
 pub(super) const TIME_SHARE: u32 = 4;
 /// The sessions whose failures are remembered. Beyond it, the one with the lowest process number is forgotten.
 pub(super) const SESSION_LIMIT: usize = 16_384;
-/// The databases that are remembered. Beyond it, those without a recent turn are forgotten.
-pub(super) const DATABASE_LIMIT: usize = 1024;
+/// The databases, or roles, that are remembered. Beyond it, those without a recent turn are forgotten.
+pub(super) const SCOPE_LIMIT: usize = 1024;
 
-/// The [`Admission`] of each database, by OID.
+/// The [`Admission`] of each database, or of each role in a database.
 #[derive(Default)]
-pub(super) struct Databases(BTreeMap<u32, Admission>);
+pub(super) struct Scopes<K>(BTreeMap<K, Admission>);
 
-impl Databases {
-    pub(super) fn admission(&mut self, database: u32) -> &mut Admission {
-        if self.0.len() >= DATABASE_LIMIT && !self.0.contains_key(&database) {
+impl<K: Ord> Scopes<K> {
+    pub(super) fn admission(&mut self, scope: K) -> &mut Admission {
+        if self.0.len() >= SCOPE_LIMIT && !self.0.contains_key(&scope) {
             let now = Instant::now();
             self.0.retain(|_, admission| admission.repaid_at.is_some_and(|at| at > now));
         }
-        self.0.entry(database).or_default()
+        self.0.entry(scope).or_default()
     }
 }
 
@@ -132,6 +133,15 @@ impl Admission {
         (self.turn, self.is_requested) = (Some((id, now + length)), false);
         self.repaid_at = Some(self.repaid_at.unwrap_or(now).max(now) + length * TIME_SHARE);
         Some(length)
+    }
+
+    /// Ends the running turn at `limit` at the latest.
+    pub(super) fn shorten_turn(&mut self, limit: Instant) {
+        if let Some((_, end)) = &mut self.turn {
+            let unused = end.saturating_duration_since(limit);
+            *end -= unused;
+            self.repaid_at = self.repaid_at.map(|at| at - unused * TIME_SHARE);
+        }
     }
 
     /// Notes the end of a transaction, with its duration if it failed. Returns whether it held the turn.

@@ -55,6 +55,11 @@ impl Participant {
         self.signature.get().map_or(0, |signature| signature.database)
     }
 
+    /// The OIDs of its database and its login role.
+    fn login(&self) -> (u32, u32) {
+        self.signature.get().map_or((0, 0), |signature| (signature.database, signature.role))
+    }
+
     /// Joins before the snapshot is taken, after any wait for a turn. Returns whether the snapshot should hold all applied commits,
     /// because it follows a failure or a wait that one of them may have caused.
     pub(crate) fn join(&self, role: Role, interrupt: &Interrupt) -> Result<bool> {
@@ -68,16 +73,21 @@ impl Participant {
         let is_retry = tracker.wait_until(interrupt, |state| {
             let now = Instant::now();
             let admission = state.databases.admission(database);
+            let of_role = state.roles.admission(self.login());
             let of_retry = signature.and_then(|signature| admission.retries.earned_turn(signature, now));
             let takes_turns = role == Role::Writer || of_retry.is_some() || admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
                 let holds_up =
                     |turns: &Admission| turns.must_wait(self.process, now) && !turns.is_overdue(asked_at, now);
-                if holds_up(admission) || holds_up(&state.admission) {
+                if holds_up(admission) || holds_up(of_role) || holds_up(&state.admission) {
                     has_waited = true;
                     return None;
                 }
                 let earned = admission.begin_turn(self.id, self.process, of_retry, now);
+                if earned > Some(LONG_TURN) && signature.is_some_and(|signature| !signature.is_superuser) {
+                    admission.shorten_turn(now + LONG_TURN);
+                    of_role.begin_turn(self.id, self.process, earned, now);
+                }
                 let turn = earned.or_else(|| state.admission.begin_turn(self.id, self.process, None, now));
                 drains_all = earned.is_none();
                 drain_until = turn.map(|length| now + length.min(LONG_TURN) / 2);
@@ -97,6 +107,7 @@ impl Participant {
             let mut state = tracker.state.lock();
             state.admission.end(self.id, self.process, None);
             state.databases.admission(database).end(self.id, self.process, None);
+            state.roles.admission(self.login()).end(self.id, self.process, None);
         }
         Ok(is_retry? || has_waited || drain_until.is_some())
     }
@@ -206,8 +217,9 @@ impl Participant {
         let is_doomed = state.conflicts.leave(self.id, self.tracker.positions.durable());
         let has_failed = is_doomed || self.has_write_conflict.load(Ordering::Relaxed);
         let held_requested_turn = state.admission.end(self.id, self.process, None);
+        let held_long_turn = state.roles.admission(self.login()).end(self.id, self.process, None);
         let admission = state.databases.admission(self.database());
-        let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed()));
+        let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed())) || held_long_turn;
         if let Some(&signature) = self.signature.get() {
             if has_failed && !held_turn {
                 admission.retries.fail(signature, self.first_tree.get().copied(), *joined_at, Instant::now());

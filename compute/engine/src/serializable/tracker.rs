@@ -13,7 +13,7 @@ use alluvium_storage::Lsn;
 use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
 
-use super::admission::{Admission, Databases};
+use super::admission::{Admission, Scopes};
 use super::conflicts::{Conflicts, MemberId};
 use super::publisher::Publication;
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
@@ -38,7 +38,9 @@ pub(super) struct State {
     /// The short turns that the publisher requests, which hold up all databases.
     pub(super) admission: Admission,
     /// The turns that failures earn.
-    pub(super) databases: Databases,
+    pub(super) databases: Scopes<u32>,
+    /// The long turns of ordinary roles, by database and role.
+    pub(super) roles: Scopes<(u32, u32)>,
     pub(super) publication: Publication,
 }
 

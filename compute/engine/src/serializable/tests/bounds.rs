@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::rows;
 use crate::log::positions::Positions;
 use crate::serializable::admission::{
-    Admission, DATABASE_LIMIT, Databases, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SESSION_LIMIT, SHORTEST_TURN,
+    Admission, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SCOPE_LIMIT, SESSION_LIMIT, SHORTEST_TURN, Scopes,
     TIME_SHARE,
 };
 use crate::serializable::footprint::Footprint;
@@ -172,7 +172,7 @@ fn a_turn_concerns_only_its_database() {
     let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
     let joins = |database: u32, process: u32| {
         let interrupt = Interrupt::default();
-        interrupt.set_signature(Signature { database, hash: 0, catalog_version: 0 });
+        interrupt.set_signature(Signature { database, ..Signature::default() });
         interrupt.set_lock_timeout_ms(1);
         Participant::new(tracker.clone(), process).join(Role::Writer, &interrupt).is_ok()
     };
@@ -185,10 +185,35 @@ fn a_turn_concerns_only_its_database() {
 }
 
 #[test]
+fn only_a_superuser_holds_up_other_roles_for_long() {
+    for is_superuser in [false, true] {
+        let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
+        let join = |role: u32, process: u32| {
+            let (interrupt, participant) = (Interrupt::default(), Participant::new(tracker.clone(), process));
+            interrupt.set_signature(Signature { role, is_superuser, ..Signature::default() });
+            interrupt.set_lock_timeout_ms(1);
+            participant.join(Role::Writer, &interrupt).ok().map(|_| participant)
+        };
+        for _ in 0..FAILURES_BEFORE_TURN {
+            tracker.state.lock().databases.admission(0).end(MemberId(0), 1, Some(LONGEST_TURN));
+        }
+        let holder = join(7, 1).expect("it has the turn");
+        assert!(join(8, 2).is_none());
+        assert_eq!(tracker.state.lock().databases.admission(0).is_closed(Instant::now() + LONG_TURN), is_superuser);
+        if !is_superuser {
+            tracker.state.lock().databases.admission(0).shorten_turn(Instant::now());
+            assert!(join(8, 2).is_some() && join(7, 3).is_none());
+        }
+        holder.leave();
+        assert!(join(7, 3).is_some());
+    }
+}
+
+#[test]
 fn databases_beyond_the_limit_are_forgotten_unless_they_had_a_turn() {
-    let (mut databases, now) = (Databases::default(), Instant::now());
+    let (mut databases, now) = (Scopes::<u32>::default(), Instant::now());
     databases.admission(0).begin_turn(MemberId(0), 1, Some(LONGEST_TURN), now);
-    for database in 1..=DATABASE_LIMIT as u32 {
+    for database in 1..=SCOPE_LIMIT as u32 {
         databases.admission(database).end(MemberId(1), 2, Some(LONG_TURN));
     }
     assert!(databases.admission(0).is_closed(now) && !databases.admission(1).is_retry(2));
@@ -196,8 +221,7 @@ fn databases_beyond_the_limit_are_forgotten_unless_they_had_a_turn() {
 
 #[test]
 fn retries_are_told_from_other_transactions() {
-    let (own, attempt, start) =
-        (Signature { database: 0, hash: 0, catalog_version: 0 }, Duration::from_millis(500), Instant::now());
+    let (own, attempt, start) = (Signature::default(), Duration::from_millis(500), Instant::now());
     let now = start + attempt * FAILURES_BEFORE_TURN;
     let earns = |step: Duration, then: &dyn Fn(&mut Retries), signature: Signature, at: Instant| {
         let mut retries = Retries::default();
@@ -224,7 +248,7 @@ fn retries_are_told_from_other_transactions() {
 fn quick_retries_outlive_ddl_unless_their_tables_are_new() {
     let earns = |root: fn(u32) -> u64| {
         let (mut retries, attempt, start) = (Retries::default(), Duration::from_millis(5), Instant::now());
-        let signature = |number: u32| Signature { database: 0, hash: 0, catalog_version: u64::from(number) };
+        let signature = |number: u32| Signature { catalog_version: u64::from(number), ..Signature::default() };
         for number in 0..FAILURES_BEFORE_TURN {
             let began = start + attempt * number;
             retries.fail(signature(number), Some(TreeId(PageNo(root(number)))), began, began + attempt);

@@ -199,7 +199,7 @@ fn gets_through(world: &World, attempt: impl Fn(u32) -> (TreeId, u64)) -> bool {
     (1..=20).any(|process| {
         let (tree, catalog_version) = attempt(process);
         let (pivot, rival) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
-        pivot.interrupt().set_signature(Signature { database: 0, hash: 1, catalog_version });
+        pivot.interrupt().set_signature(Signature { hash: 1, catalog_version, ..Signature::default() });
         rival.interrupt().set_lock_timeout_ms(1);
         derive(&pivot, tree, b"x", b"y").expect("no conflict");
         match derive(&rival, tree, b"y", b"x") {
