@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::conflicts::MemberId;
 use super::retries::Retries;
+use super::rounds::Rounds;
 
 /// The failures in a row that earn a turn.
 pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
@@ -73,6 +74,7 @@ pub(super) struct Admission {
     turn: Option<(MemberId, Instant)>,
     turn_began_at: Option<Instant>,
     pub(super) retries: Retries,
+    pub(super) rounds: Rounds,
     is_requested: bool,
     /// The time at which the turns so far are within their share.
     repaid_at: Option<Instant>,

@@ -1,6 +1,7 @@
 //! [`Participant`]: one serializable transaction's handle of the [`Tracker`].
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -9,6 +10,7 @@ use alluvium_base::interrupt::Signature;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::page::meta::CATALOG_TREE;
 use alluvium_storage::{Lsn, TreeId};
+use foldhash::quality::FixedState;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -22,8 +24,10 @@ pub(crate) struct Participant {
     id: MemberId,
     process: u32,
     signature: OnceLock<Signature>,
-    /// The first tree of a table or index that it has read.
-    first_tree: OnceLock<TreeId>,
+    /// The first tree of a table or index that it has read, and a hash of that tree and the first key.
+    first_read: OnceLock<(TreeId, u64)>,
+    /// Whether it has a turn in a round.
+    is_in_round: AtomicBool,
     joined_at: OnceLock<Instant>,
     /// Set with the snapshot.
     role: OnceLock<Role>,
@@ -41,7 +45,8 @@ impl Participant {
             tracker,
             process,
             signature: OnceLock::new(),
-            first_tree: OnceLock::new(),
+            first_read: OnceLock::new(),
+            is_in_round: AtomicBool::new(false),
             joined_at: OnceLock::new(),
             role: OnceLock::new(),
             has_write_conflict: AtomicBool::new(false),
@@ -74,7 +79,8 @@ impl Participant {
             let now = Instant::now();
             let admission = state.databases.admission(database);
             let of_role = state.roles.admission(self.login());
-            let of_retry = signature.and_then(|signature| admission.retries.earned_turn(signature, now));
+            let of_round = signature.and_then(|signature| of_role.rounds.earned_turn(signature.hash, asked_at));
+            let of_retry = signature.and_then(|signature| admission.retries.earned_turn(signature, now)).max(of_round);
             let takes_turns = role == Role::Writer || of_retry.is_some() || admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
                 let holds_up =
@@ -84,6 +90,7 @@ impl Participant {
                     return None;
                 }
                 let earned = admission.begin_turn(self.id, self.process, of_retry, now);
+                self.is_in_round.store(earned.is_some() && of_round.is_some(), Ordering::Relaxed);
                 if earned > Some(LONG_TURN) && signature.is_some_and(|signature| !signature.is_superuser) {
                     admission.shorten_turn(now + LONG_TURN);
                     of_role.begin_turn(self.id, self.process, earned, now);
@@ -147,7 +154,7 @@ impl Participant {
     pub(crate) fn read(&self, target: Target, span: Span<'_>, at: Lsn) -> Result<()> {
         let (Target::Rows(tree) | Target::Existence(tree)) = target;
         if tree != CATALOG_TREE {
-            self.first_tree.get_or_init(|| tree);
+            self.first_read.get_or_init(|| (tree, FixedState::default().hash_one((tree, span.bounds().0))));
         }
         self.tracker.state.lock().conflicts.read(self.id, target, span, at)
     }
@@ -222,12 +229,23 @@ impl Participant {
         let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed())) || held_long_turn;
         if let Some(&signature) = self.signature.get() {
             if has_failed && !held_turn {
-                admission.retries.fail(signature, self.first_tree.get().copied(), *joined_at, Instant::now());
+                admission.retries.fail(
+                    signature,
+                    self.first_read.get().map(|(tree, _)| *tree),
+                    *joined_at,
+                    Instant::now(),
+                );
             } else {
                 admission.retries.end(signature, joined_at.elapsed(), held_turn);
             }
         }
         let is_drained = admission.is_closed(Instant::now()) && !state.conflicts.has_writers_in(self.database());
+        if self.is_in_round.load(Ordering::Relaxed) {
+            state.roles.admission(self.login()).rounds.end_turn(*joined_at, Instant::now());
+        } else if let Some(signature) = self.signature.get().filter(|_| has_failed && !held_turn) {
+            let first_key = self.first_read.get().map_or(signature.catalog_version, |(_, key)| *key);
+            state.roles.admission(self.login()).rounds.fail(signature.hash, first_key, *joined_at, Instant::now());
+        }
         if held_turn || held_requested_turn || self.writer().is_some() && (is_drained || !state.conflicts.has_writers())
         {
             self.tracker.ended.notify_all();

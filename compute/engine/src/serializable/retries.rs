@@ -4,8 +4,7 @@
 //! that takes at least as long ends the series. A shorter transaction with that signature cannot be told from the retry when it
 //! begins, so it gets a turn too, within an allowance.
 //!
-//! So a retry can starve while equally long transactions with its signature succeed. Keys would not tell them apart: a turn must begin
-//! before the first key is read, and the rivals for a row use the same keys. Only a retry in the same session is recognised for certain.
+//! A retry among equally long transactions with its signature that succeed is left to [`super::rounds`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -39,7 +39,7 @@ pub(super) struct State {
     pub(super) admission: Admission,
     /// The turns that failures earn.
     pub(super) databases: Scopes<u32>,
-    /// The long turns of ordinary roles, by database and role.
+    /// The long turns of ordinary roles, and the rounds of all, by database and role.
     pub(super) roles: Scopes<(u32, u32)>,
     pub(super) publication: Publication,
 }

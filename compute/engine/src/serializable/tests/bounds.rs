@@ -20,6 +20,7 @@ use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RA
 use crate::serializable::key_map::KeyMap;
 use crate::serializable::publisher::STALLED_UPDATES;
 use crate::serializable::retries::{ALLOWANCE, LONGEST_PAUSE, Retries, SERIES_LIMIT};
+use crate::serializable::rounds::{FAILURES_BEFORE_ROUND, ROUND_SHARE, Rounds, STREAK_LIMIT, STREAK_PAUSE};
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
 use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 
@@ -258,4 +259,27 @@ fn quick_retries_outlive_ddl_unless_their_tables_are_new() {
     assert!(earns(|_| 100));
     assert!(!earns(u64::from));
     assert!(!earns(|number| u64::from(number / 3)));
+}
+
+#[test]
+fn rounds_need_a_streak_and_get_a_share_of_the_time() {
+    // The number of failures whose immediate retry gets a turn. `crowd` other keys fail after each.
+    let turns = |failures: u32, step: Duration, crowd: u64| {
+        let (mut rounds, start, mut turns) = (Rounds::default(), Instant::now(), 0);
+        for number in 0..failures {
+            let began = start + step * number;
+            let now = began + SHORTEST_TURN;
+            rounds.fail(1, 0, began, now);
+            turns += u32::from(rounds.earned_turn(1, now).is_some());
+            assert_eq!(rounds.earned_turn(2, now), None);
+            (0..crowd).for_each(|key| rounds.fail(2, crowd * u64::from(number) + key, now, now + step / 2));
+        }
+        turns
+    };
+    assert_eq!(turns(FAILURES_BEFORE_ROUND - 1, SHORTEST_TURN, 0), 0);
+    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN + STREAK_PAUSE, 1), 1);
+    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN * 2 + STREAK_PAUSE, 0), 0);
+    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN / 2, 0), 0, "overlapping attempts");
+    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN, STREAK_LIMIT as u64), 0);
+    assert_eq!(turns(FAILURES_BEFORE_ROUND + 3 * ROUND_SHARE, SHORTEST_TURN, 0), 4);
 }

@@ -210,3 +210,30 @@ fn gets_through(world: &World, attempt: impl Fn(u32) -> (TreeId, u64)) -> bool {
         world.commit(&pivot).is_ok()
     })
 }
+
+#[test]
+fn a_retry_in_new_sessions_gets_through_while_equal_transactions_succeed() {
+    let world = World::new(256);
+    let tree = world.tree();
+    let signed = |process| {
+        let transaction = begin_as(&world.compute, process, false);
+        transaction.interrupt().set_signature(Signature::default());
+        transaction
+    };
+    // Each has the signature and outlasts an attempt, so its success ends the series of failures.
+    let mut equals: Vec<Sequential> = (0..200).map(|_| signed(0)).collect();
+    equals.iter().for_each(|equal| _ = equal.get(tree, b"other").expect("get"));
+    let gets_through = (1..=200).any(|process| {
+        let (pivot, rival) = (signed(process), signed(0));
+        rival.interrupt().set_lock_timeout_ms(1);
+        derive(&pivot, tree, b"x", b"y").expect("no conflict");
+        match derive(&rival, tree, b"y", b"x") {
+            Ok(()) => world.commit(&rival).expect("the first to commit"),
+            Err(error) => assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE),
+        }
+        let outcome = world.commit(&pivot);
+        world.commit(&equals.pop().expect("one for each attempt")).expect("no conflict");
+        outcome.is_ok()
+    });
+    assert!(gets_through);
+}
