@@ -306,3 +306,27 @@ async fn connections_are_encrypted_and_servers_prove_who_they_are() {
     }
     program.stop();
 }
+
+#[test]
+fn the_server_does_not_start_without_threads_for_all_connections() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let output = std::process::Command::new("timeout")
+        .args([
+            "60",
+            "prlimit",
+            "--nproc=4000",
+            &crate::harness::binary(),
+            "dev",
+            "--max-connections=2000",
+            "--data-dir",
+        ])
+        .arg(directory.path())
+        .output()
+        .expect("it runs");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success());
+    assert!(
+        ["RLIMIT_NPROC", "pids.max"].iter().any(|limit| error.contains(limit)) && error.contains("--max-connections"),
+        "{error}"
+    );
+}

@@ -113,6 +113,7 @@ impl FrontArguments {
         if self.max_connections < 10 {
             return Err("--max-connections must be at least 10".to_owned());
         }
+        crate::process::threads::check(1, self.max_connections)?;
         self.autovacuum.settings().map(drop)
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::cgroup;
 use crate::options::size;
 
 /// `--memory` of a process that runs statements.
@@ -23,21 +24,11 @@ fn parse_or(text: &str, unlimited_bytes: u64) -> Result<u64, String> {
     Ok(container_limit(&groups, Path::new("/sys/fs/cgroup")).map_or(unlimited_bytes, |bytes| bytes / 3 * 2))
 }
 
-/// The lowest memory limit of this process's control groups and their ancestors, in version 1 or 2. `groups` is the text of
-/// `/proc/self/cgroup`. A container may see its own group as the root, which is among the ancestors.
+/// The lowest memory limit of this process's control groups.
 fn container_limit(groups: &str, root: &Path) -> Option<u64> {
-    let limits = groups.lines().filter_map(|line| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (hierarchy, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => (root.join("memory"), "memory.limit_in_bytes"),
-            _ => return None,
-        };
-        let read = |group: &Path| std::fs::read_to_string(hierarchy.join(group).join(file)).ok()?.trim().parse().ok();
-        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
-    });
+    let limit = cgroup::lowest_limit(groups, root, "memory", ["memory.limit_in_bytes", "memory.max"]);
     // Version 1 writes "no limit" as a number near 2^63.
-    limits.min().filter(|bytes: &u64| *bytes < 1 << 60)
+    limit.filter(|bytes: &u64| *bytes < 1 << 60)
 }
 
 /// Makes statements fail that would take the process beyond so many bytes.

@@ -1,5 +1,6 @@
 //! The operating system as a process sees it: runtime, signals, memory, local files and the server log.
 
+mod cgroup;
 pub mod directory;
 pub mod disk_cache;
 pub mod http;
@@ -7,3 +8,4 @@ pub mod load;
 pub mod memory;
 pub mod server_log;
 pub mod shell;
+pub mod threads;

@@ -257,6 +257,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         ..Node::new(shell::reachable(address), NodeState::Primary)
     };
     let registered = register_local_primary(log.client(), log.metadata(), WallClock::default(), record);
+    let most_replicas = settings.largest_size();
     let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;
     let own = pages.clone();
     let tiers = Tiers {
@@ -268,7 +269,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let api = admin::api("dev", (log.client(), log.metadata()), pages.clone(), access.clone());
     let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
     let api = Admin {
-        computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
+        computes: Arc::new(computes().of_one_process(most_replicas)),
         storage: Arc::new(storage.of_one_process()),
         backups,
         write_address: Some(shell::reachable(address)),

@@ -19,7 +19,7 @@ use crate::admin::status::Served;
 use crate::frontend::host::{Port, PostgresHost};
 use crate::frontend::{FrontArguments, fragments};
 use crate::process::directory::DataDirectory;
-use crate::process::shell;
+use crate::process::{shell, threads};
 
 /// The largest size of the pool.
 pub const MAX_REPLICAS: u32 = 8;
@@ -50,6 +50,17 @@ pub struct Replicas {
 }
 
 impl ReplicaSettings {
+    /// The largest size of the pool for which the system allows enough threads.
+    pub fn largest_size(&self) -> u32 {
+        for size in 1..=MAX_REPLICAS {
+            if let Err(reason) = threads::check(1 + size, self.front.max_connections) {
+                tracing::info!(reason, "at most {} read replicas can run", size - 1);
+                return size - 1;
+            }
+        }
+        MAX_REPLICAS
+    }
+
     /// Starts all nodes, and waits until `size` of them serve. `None`: as many as at the last start.
     pub async fn start(
         self,
@@ -58,6 +69,7 @@ impl ReplicaSettings {
         size: Option<u32>,
     ) -> Result<Replicas, String> {
         let size = size.or(LocalPool::stored_size(computes).await).unwrap_or(0);
+        threads::check(1 + size, self.front.max_connections)?;
         let (reserved, address) = match shell::reserve(self.listen) {
             Ok(reserved) => reserved,
             Err(error) if size > 0 => return Err(format!("{error}; choose another address with --read-listen")),
