@@ -100,6 +100,16 @@ pub trait Statements {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow>;
+    fn lock_name(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        name: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<bool> {
+        Ok(self.lock_row(id, tree, name, mode, wait)? != LockedRow::Skipped)
+    }
     fn follow_row(
         &self,
         id: StatementId,
@@ -300,6 +310,11 @@ impl Statement {
     #[inline]
     pub fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
         self.transaction.lock_row(self.id, tree, key, mode, wait)
+    }
+
+    /// [`Statement::lock_row`] for a name that is no row's key, so the tree need not be read. False if the lock was skipped.
+    pub fn lock_name(&self, tree: TreeId, name: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<bool> {
+        self.transaction.lock_name(self.id, tree, name, mode, wait)
     }
 
     /// [`Statement::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its

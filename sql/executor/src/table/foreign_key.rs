@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Statement, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use alluvium_planner::plan::ForeignKeyLink;
@@ -272,7 +272,7 @@ impl ForeignKeyAccess {
         name.extend_from_slice(key);
         name.extend_from_slice(KEY_LOCK);
         let tree = self.parent.unique_tree(self.key);
-        Ok(context.statement.lock_row(tree, &name, mode, wait)? != LockedRow::Skipped)
+        context.statement.lock_name(tree, &name, mode, wait)
     }
 
     /// The place of a key. If the referenced table is partitioned, `values` gives the key's values, and `open` locks a partition and

@@ -318,6 +318,18 @@ impl Statements for EngineTransaction {
         }
     }
 
+    fn lock_name(
+        &self,
+        _: StatementId,
+        tree: TreeId,
+        name: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+    ) -> Result<bool> {
+        let is_own = self.shared.state.lock().trees.own(tree).is_some();
+        Ok(is_own || self.acquire_row_if(tree, name, mode, wait, || true)? == Some(true))
+    }
+
     fn follow_row(
         &self,
         id: StatementId,
