@@ -103,6 +103,18 @@ impl RowEncoder {
         Self::default()
     }
 
+    /// An encoder whose buffers need not grow for one usual row of a layout.
+    pub fn for_layout(layout: &RowLayout) -> Self {
+        const USUAL_VALUE_BYTES: usize = 48;
+        let (fixed_bytes, variables) = layout.prefixes[layout.slots.len()];
+        Self {
+            fixed: Vec::with_capacity(fixed_bytes as usize),
+            ends: Vec::with_capacity(usize::from(variables)),
+            variable: Vec::with_capacity(usize::from(variables).next_multiple_of(4) * USUAL_VALUE_BYTES),
+            ..Self::default()
+        }
+    }
+
     /// Forgets what was pushed.
     pub fn begin(&mut self) {
         self.nulls.clear();

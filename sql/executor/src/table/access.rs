@@ -7,7 +7,7 @@ use alluvium_catalog::Table;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
-use alluvium_storage::row::{RowEncoder, RowVersion};
+use alluvium_storage::row::RowVersion;
 use alluvium_types::Datum;
 use alluvium_types::codec::encode_key;
 use alluvium_types::functions::{EvalContext, split_locator};
@@ -149,7 +149,7 @@ impl TableAccess {
         kept: &OutOfLineValues,
     ) -> Result<Bytes> {
         let mut bytes = Vec::new();
-        self.codec.encode(row, version, kept, &mut context, &mut RowEncoder::new(), &mut bytes)?;
+        self.codec.encode(row, version, kept, &mut context, &mut self.codec.encoder(), &mut bytes)?;
         Ok(bytes.into())
     }
 

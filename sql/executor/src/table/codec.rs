@@ -110,6 +110,11 @@ impl RowCodec {
         Ok(())
     }
 
+    /// An encoder for a single row.
+    pub(super) fn encoder(&self) -> RowEncoder {
+        RowEncoder::for_layout(&self.layout)
+    }
+
     /// Decoders of the columns at these positions. Those also in `unread` give `UNREAD` for long values.
     pub fn decoders(&self, columns: &[usize], unread: &[usize]) -> Vec<ColumnDecoder> {
         let decoder = |column: &usize| {
