@@ -158,3 +158,27 @@ impl LockRunWriter {
         Ok(self.run)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::store::RowLockMode;
+
+    use super::*;
+
+    #[test]
+    fn a_run_beyond_the_largest_filter_answers_exactly() {
+        let count = 2 * LOCKS_PER_WORD * MAX_FILTER_WORDS;
+        let name = |number: u64| LockName { space: 7, key: number * (u64::MAX / (2 * count as u64 + 1)) };
+        let modes = LockModes::of_row(RowLockMode::Exclusive);
+        let mut writer = LockRunWriter::new(&SpillSpace::unlimited(std::env::temp_dir()), count).unwrap();
+        for position in 0..count as u64 {
+            writer.push(Entry { name: name(2 * position), position, modes }).unwrap();
+        }
+        let run = writer.finish().unwrap();
+        assert_eq!(run.filter.len(), MAX_FILTER_WORDS);
+        for number in (0..2 * count as u64).rev().step_by(1001) {
+            let expected = if number.is_multiple_of(2) { modes } else { LockModes::NONE };
+            assert_eq!(run.modes(name(number), u64::MAX).unwrap(), expected, "{number}");
+        }
+    }
+}

@@ -15,9 +15,9 @@ use super::key_map::Span;
 use super::safe_snapshots::SafeSnapshots;
 
 /// The memory for reads, and again for writes, that is divided among the running transactions.
-const FOOTPRINTS_BYTES: usize = 64 << 20;
+pub(super) const FOOTPRINTS_BYTES: usize = 64 << 20;
 /// The least and the most of it for one transaction.
-const FOOTPRINT_LIMITS_BYTES: (usize, usize) = (64 << 10, 4 << 20);
+pub(super) const FOOTPRINT_LIMITS_BYTES: (usize, usize) = (64 << 10, 4 << 20);
 
 /// The number of a serializable transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

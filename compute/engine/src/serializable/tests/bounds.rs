@@ -15,6 +15,7 @@ use crate::serializable::admission::{
     Admission, FAILURES_BEFORE_TURN, LONG_TURN, LONGEST_TURN, SCOPE_LIMIT, SESSION_LIMIT, SHORTEST_TURN, Scopes,
     TIME_SHARE,
 };
+use crate::serializable::conflicts::{Conflicts, FOOTPRINT_LIMITS_BYTES, FOOTPRINTS_BYTES};
 use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
 use crate::serializable::key_map::KeyMap;
@@ -52,6 +53,26 @@ fn the_largest_tree_of_a_footprint_counts_whole_beyond_the_limit() {
     (0..100u8).for_each(|key| reads.add(rows(1), Span::Key(&[key]), 1000));
     assert_eq!(reads.spans().count(), 2);
     assert!(reads.overlaps(rows(1), other) && !reads.overlaps(rows(2), other));
+}
+
+#[test]
+fn the_limit_of_a_footprint_stays_within_its_bounds() {
+    // Whether a reader of so many bytes of keys conflicts with the writer of another key.
+    let is_coarse = |members: usize, bytes: usize| {
+        let (mut conflicts, reader, writer) = (Conflicts::default(), MemberId(0), MemberId(1));
+        (0..members as u64).for_each(|id| conflicts.join(MemberId(id), Role::Writer, Lsn(1)));
+        for key in 0..bytes as u64 / 1024 {
+            conflicts.read(reader, rows(1), Span::Key(&key.to_be_bytes().repeat(128)), Lsn(1)).unwrap();
+        }
+        conflicts.write(writer, rows(1), Span::Key(b"never read")).unwrap();
+        conflicts.prepare(writer, Lsn(1)).unwrap();
+        conflicts.commit(writer, Lsn(2));
+        conflicts.has_conflict_out(reader)
+    };
+    let (least, most) = FOOTPRINT_LIMITS_BYTES;
+    for (members, limit) in [(2, most), (8 * FOOTPRINTS_BYTES / least, least)] {
+        assert!(!is_coarse(members, limit / 3) && is_coarse(members, limit + 1024), "{members} members");
+    }
 }
 
 /// A history of commits at 1 to `count` beside an older snapshot. Each reads and writes one key of one tree.

@@ -162,3 +162,26 @@ fn commits_that_wait_for_the_log_end_when_the_statement_is_interrupted() {
     let value = transaction.get(tree, &0_u32.to_be_bytes()).expect("readable").expect("there");
     assert_eq!(value[0], (commits - 1) as u8);
 }
+
+#[test]
+fn the_log_that_may_gather_is_bounded_whatever_the_cache() {
+    let cancelled = Arc::new(Interrupt::default());
+    cancelled.raise(InterruptReason::UserCancel);
+    for (cache_pages, limit_mib) in [(2048, 4), (36_000, 32)] {
+        let world = World::new(cache_pages);
+        let (tree, engine) = (world.tree(), world.compute.engine());
+        world.log.hold(true);
+        let gathered = (0..=u8::MAX).find_map(|fill| {
+            let transaction = world.begin();
+            for row in 0..500_u32 {
+                transaction.put(tree, &row.to_be_bytes(), vec![fill; 1000].into()).expect("put");
+            }
+            transaction.commit().expect("it is applied");
+            let unshipped = engine.positions.applied().since(engine.positions.shipped());
+            let _scope = interruptible(&cancelled);
+            engine.sequencer.wait_for_log().is_err().then_some(unshipped >> 20)
+        });
+        world.log.hold(false);
+        assert_eq!(gathered, Some(limit_mib));
+    }
+}
