@@ -67,6 +67,7 @@ pub use self::indexes::purge::{Purged, purge_index};
 pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
+pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 use self::transaction::DdlTransaction;
@@ -174,10 +175,19 @@ fn run(
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
         let (context, catalog, step) = (work.context, work.catalog.clone(), work.step);
-        let mut inner =
-            DdlTransaction { context, catalog, step, variables, source, journal, reach: Default::default() };
+        let mut inner = DdlTransaction {
+            context,
+            catalog,
+            step,
+            variables,
+            source,
+            journal,
+            reach: Default::default(),
+            outcome: Default::default(),
+        };
         let tag = dispatch_and_collect(statement, &mut inner)?;
         inner.lock_published_tables(statement, &work.catalog)?;
+        inner.capture_statement(statement, &work.catalog)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     })
     .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })

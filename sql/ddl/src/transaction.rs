@@ -16,6 +16,7 @@ use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
 use alluvium_types::text::MAX_NAME_BYTES;
 
+use super::replication::statements::Outcome;
 use super::tables::temporary::Reach;
 use super::trigger::event::journal::Journal;
 use super::{DdlContext, Notice};
@@ -34,6 +35,7 @@ pub(super) struct DdlTransaction<'a> {
     pub journal: Option<&'a RefCell<Journal>>,
     /// The kinds of objects that the statement has worked on so far.
     pub reach: Cell<Reach>,
+    pub outcome: Outcome,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -80,7 +82,16 @@ pub(super) fn relation_of_column(
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        Ok(Self { context, catalog, step, variables: None, source: "", journal: None, reach: Cell::default() })
+        Ok(Self {
+            context,
+            catalog,
+            step,
+            variables: None,
+            source: "",
+            journal: None,
+            reach: Cell::default(),
+            outcome: Outcome::default(),
+        })
     }
 
     /// Reads the catalog again: after every lock that was waited for.
@@ -142,6 +153,7 @@ impl<'a> DdlTransaction<'a> {
         }
         let (key, value) = (object.key(database), object.encode()?);
         let charge = self.catalog.admit(self.context.role, key, &object, &value)?;
+        self.outcome.note_write(key);
         if key.is_temporary() {
             self.check_temporary(&object)?;
             Arc::make_mut(&mut self.catalog).insert_admitted(object, charge.clone());
@@ -217,6 +229,7 @@ impl<'a> DdlTransaction<'a> {
     }
 
     fn delete_catalog_row(&mut self, key: ObjectKey) -> Result<()> {
+        self.outcome.note_write(key);
         if key.is_temporary() {
             self.context.changes.lock().delete_temporary(key);
         } else {

@@ -10,7 +10,8 @@ use crate::persistence::object::Object;
 use crate::{CatalogManager, Database, Oid};
 
 /// The key of the lock that stands for the tables of a database that open transactions have created or moved to another schema.
-/// These hold it in ROW EXCLUSIVE mode. No object has such a key, because no OID is 0.
+/// These hold it in ROW EXCLUSIVE mode, as do all that have run DDL which could be published.
+/// No object has such a key, because no OID is 0.
 pub fn new_tables_lock(database: Oid) -> u64 {
     u64::from(database) << Oid::BITS
 }

@@ -6,6 +6,7 @@
 
 mod all_tables;
 mod codec;
+mod ddl;
 mod describe;
 mod description;
 mod reader;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 
 pub use self::all_tables::new_tables_lock;
 pub use self::codec::{RowChangeEncoder, encode_message, encode_truncate};
+pub use self::ddl::DdlRow;
 pub use self::description::{AncestorDescription, ColumnDescription, Description, Publishing, TableDescription};
 pub use self::reader::ChangeReader;
 pub use self::route::Route;

@@ -143,6 +143,9 @@ impl Catalog {
         let path = std::iter::successors(Some(table), |own| self.table(own.partition_of()?).map(|parent| &**parent));
         let highest = path.enumerate().filter(|(_, own)| is_whole(own) || member(own.oid).is_some()).last()?;
         let (level, root) = if publication.via_root { highest } else { (0, table) };
+        if !publication.ddl && self.is_ddl_table(root) {
+            return None;
+        }
         Some(Published { publication, root, level, member: member(root.oid).filter(|_| !is_whole(root)) })
     }
 

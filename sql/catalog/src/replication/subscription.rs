@@ -35,6 +35,8 @@ pub struct Subscription {
     pub skip_lsn: Option<u64>,
     /// The number of tables that are copied at a time.
     pub copy_jobs: u8,
+    /// The role that bounds the rights of replicated DDL. Without one, such DDL stops the subscription.
+    pub ddl_role: Option<Oid>,
     /// The number of times that its list of tables was read. Like any other change, a new one restarts the worker.
     pub refreshes: u64,
     /// Set by the session in the transaction that creates the subscription.

@@ -28,7 +28,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePublicatio
         via_root: false,
         ddl: false,
     };
-    set_options(&mut publication, &statement.options)?;
+    set_options(work, &mut publication, &statement.options)?;
     if has_schema(&statement.objects) {
         work.require_superuser_or(|_| false, "must be superuser to create FOR TABLES IN SCHEMA publication")?;
     }
@@ -41,7 +41,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterPublication)
     let mut publication: Publication = work.lock_standalone(&statement.name.name)?;
     match &statement.action {
         PublicationAction::Options(options) => {
-            set_options(&mut publication, options)?;
+            set_options(work, &mut publication, options)?;
             if !publication.via_root {
                 require_whole_partitioned_tables(work, &publication)?;
             }
@@ -66,17 +66,24 @@ fn has_schema(objects: &[PublicationObject]) -> bool {
     objects.iter().any(|object| matches!(object, PublicationObject::Schema(_)))
 }
 
-fn set_options(publication: &mut Publication, given: &[Definition]) -> Result<()> {
+fn set_options(work: &mut DdlTransaction<'_>, publication: &mut Publication, given: &[Definition]) -> Result<()> {
     let options = Options::new(given, &["publish", "publish_via_partition_root", "ddl"], "publication")?;
     if let Some(list) = options.text("publish")? {
         publication.actions = actions(&list)?;
     }
     publication.via_root = options.boolean("publish_via_partition_root", publication.via_root)?;
     publication.ddl = options.boolean("ddl", publication.ddl)?;
-    if publication.ddl && !publication.all_tables {
+    if !publication.ddl {
+        return Ok(());
+    }
+    if !publication.all_tables {
         return Err(invalid("the option \"ddl\" requires a FOR ALL TABLES publication"));
     }
-    Ok(())
+    // A statement has the same effect only on the same rows, and in the same partitions.
+    if publication.actions != PublishedActions::ALL || publication.via_root {
+        return Err(invalid("the option \"ddl\" requires the default values of the other options"));
+    }
+    work.provide_ddl_table()
 }
 
 fn actions(list: &str) -> Result<PublishedActions> {

@@ -17,7 +17,7 @@ use crate::{DdlContext, in_statement};
 
 /// The options that ALTER SUBSCRIPTION … SET takes.
 const SETTABLE: &[&str] =
-    &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin", "copy_jobs"];
+    &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin", "copy_jobs", "ddl_role"];
 /// Each job takes a thread here, and a sender and a slot at the source.
 const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
@@ -123,10 +123,11 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
         synchronous_commit: "off".to_owned(),
         skip_lsn: None,
         copy_jobs: 2,
+        ddl_role: None,
         refreshes: 0,
         home: None,
     };
-    set_options(&mut subscription, &options)?;
+    set_options(work, &mut subscription, &options)?;
     if options.boolean("two_phase", false)? {
         return Err(SqlError::unsupported("the subscription option two_phase"));
     }
@@ -179,7 +180,7 @@ pub(crate) fn alter(
         }
         SubscriptionAction::Enable(enabled) => subscription.enabled = *enabled,
         SubscriptionAction::Options(options) => {
-            set_options(&mut subscription, &read(options, SETTABLE)?)?;
+            set_options(work, &mut subscription, &read(options, SETTABLE)?)?;
             if subscription.enabled && subscription.slot_name.is_none() {
                 return Err(wrong_state("cannot set slot_name = NONE for enabled subscription"));
             }
@@ -203,7 +204,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -
     work.delete(ObjectKind::Subscription, found.oid)
 }
 
-fn set_options(subscription: &mut Subscription, options: &Options) -> Result<()> {
+fn set_options(work: &DdlTransaction<'_>, subscription: &mut Subscription, options: &Options) -> Result<()> {
     if let Some(name) = options.text("slot_name")? {
         check_slot_name(&name)?;
         subscription.slot_name = (name != "none").then_some(name);
@@ -225,6 +226,10 @@ fn set_options(subscription: &mut Subscription, options: &Options) -> Result<()>
         let jobs = jobs.parse::<u8>().ok().filter(|jobs| (1..=MAX_COPY_JOBS).contains(jobs));
         subscription.copy_jobs =
             jobs.ok_or_else(|| invalid(format!("copy_jobs must be between 1 and {MAX_COPY_JOBS}")))?;
+    }
+    if let Some(name) = options.text("ddl_role")? {
+        work.require_superuser_or(|_| false, "must be superuser to set ddl_role")?;
+        subscription.ddl_role = if name == "none" { None } else { Some(work.role_named(&name)?.oid) };
     }
     // Dumps of PostgreSQL 18 have this value.
     let is_parallel = matches!(options.text("streaming"), Ok(Some(mode)) if mode.eq_ignore_ascii_case("parallel"));

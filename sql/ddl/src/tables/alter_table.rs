@@ -264,7 +264,11 @@ impl DdlTransaction<'_> {
             default => {
                 if let Some(expr) = default {
                     // An older snapshot may show rows of an empty table, but they do not make the statement fail.
-                    column.missing = self.evaluate(expr).or_else(|error| empty.then_some(Datum::Null).ok_or(error))?;
+                    column.missing =
+                        self.evaluate(expr.clone()).or_else(|error| empty.then_some(Datum::Null).ok_or(error))?;
+                    if !empty {
+                        self.outcome.note_default(old, &column, &expr);
+                    }
                 }
                 if column.not_null && column.missing.is_null() && !empty {
                     let message = format!("column \"{name}\" of relation \"{}\" contains null values", table.name);
@@ -300,6 +304,7 @@ impl DdlTransaction<'_> {
     ) -> Result<()> {
         self.next_step_at_newest()?;
         self.refuse_pending_duplicates(old)?;
+        computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
         self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
         new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;

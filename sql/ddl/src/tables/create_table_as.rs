@@ -53,6 +53,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.inherit_collations(&mut table, query)?;
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
+    work.capture_definition(&table, statement)?;
     let rows = statement.with_data.then(|| work.fill(&table, plan)).transpose()?;
     work.put_table(Table::clone(&table))?;
     Ok(rows)

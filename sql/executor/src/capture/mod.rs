@@ -45,14 +45,16 @@ pub(crate) type Capture = Option<Arc<TableCapture>>;
 impl TableCapture {
     /// The capture of a table that was locked before the catalog was read; `None` if its changes are not captured.
     pub fn of(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
-        if !catalog.captures_changes() || table.is_view() || !table.is_publishable() {
+        if !catalog.captures_changes() || table.is_view() || !table.is_publishable() || catalog.is_ddl_table(table) {
             return Ok(None);
         }
         let cache = catalog.captures.get_or_compute(|| Ok(Mutex::new(HashMap::<Oid, Capture>::new())))?;
         if let Some(known) = cache.lock().get(&table.oid) {
             return Ok(known.clone());
         }
-        let capture = Self::new(table.newest(), catalog, eval)?.map(Arc::new);
+        let is_unconditional = catalog.database(catalog.database_oid()).is_some_and(|own| own.captures_all);
+        let published = catalog.publications_of(table.newest());
+        let capture = Self::new(table.newest(), &published, is_unconditional, catalog, eval)?.map(Arc::new);
         // CREATE TABLE AS asks for a table that may never exist.
         if catalog.table(table.oid).is_some() {
             cache.lock().insert(table.oid, capture.clone());
@@ -60,22 +62,33 @@ impl TableCapture {
         Ok(capture)
     }
 
+    /// The capture of changes that DDL itself makes, for the publications with the option `ddl` only.
+    pub fn for_ddl(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Arc<Self>>> {
+        let mut published = catalog.publications_of(table);
+        published.retain(|by| by.publication.ddl);
+        Ok(Self::new(table, &published, false, catalog, eval)?.map(Arc::new))
+    }
+
     #[cold]
-    fn new(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<Option<Self>> {
-        let (database, published) = (catalog.database_oid(), catalog.publications_of(table));
-        let is_unconditional = catalog.database(database).is_some_and(|own| own.captures_all);
+    fn new(
+        table: &Table,
+        published: &[Published<'_>],
+        is_unconditional: bool,
+        catalog: &Catalog,
+        eval: &EvalContext,
+    ) -> Result<Option<Self>> {
         if published.is_empty() && !is_unconditional {
             return Ok(None);
         }
-        let description = Description::new(table, &published, catalog, eval)?;
+        let description = Description::new(table, published, catalog, eval)?;
         let identity = description.table.columns.iter().filter(|column| column.is_identity);
         let identity: Vec<usize> = identity.map(|column| usize::from(column.number) - 1).collect();
         let filters = published.iter().filter_map(|by| compile_filter(by, table, eval).transpose());
         Ok(Some(Self {
-            database,
+            database: catalog.database_oid(),
             is_unconditional,
             stored: description.encode()?,
-            errors: IdentityErrors::new(table, &identity, &published),
+            errors: IdentityErrors::new(table, &identity, published),
             filters: filters.collect::<Result<_>>()?,
             description,
             identity,

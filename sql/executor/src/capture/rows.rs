@@ -47,15 +47,16 @@ impl TableCapture {
     /// Captures a row that is about to be deleted.
     pub(crate) fn delete(&self, access: &TableAccess, target: &TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
         let whole = self.has_full_identity().then(|| whole_row(access, target, cx)).transpose()?;
-        self.emit_deletion(whole.as_deref().unwrap_or(old), cx)
+        self.emit_deletion(whole.as_deref().unwrap_or(old), cx.statement(), cx.eval())
     }
 
-    fn emit_deletion(&self, old: &[Datum], cx: &Context) -> Result<()> {
+    /// Captures the deletion of a row, of which the replica identity has been read.
+    pub fn emit_deletion(&self, old: &[Datum], statement: &Statement, eval: &EvalContext) -> Result<()> {
         let action = RowAction::Delete;
-        let filters = self.filter(action, Some(old), None, cx.eval())?;
+        let filters = self.filter(action, Some(old), None, eval)?;
         let old = (self.has_full_identity() || !self.identity.is_empty()).then_some(old);
         let change = RowChangeEncoder { action, old, new: None, unchanged: &[], filters: &filters };
-        self.emit(&change, cx.statement(), cx.eval())
+        self.emit(&change, statement, eval)
     }
 
     /// Whether a row that [waits for a unique key](crate::row_writer::postponed) is captured as it is written: deleted now, and inserted
@@ -111,7 +112,7 @@ impl PendingUpdate<'_> {
     pub(crate) fn finish(self, written: &Written, cx: &Context) -> Result<()> {
         let Self { capture, old, new, unchanged, filters } = self;
         if written.unplaced.is_some() && capture.follows_postponed_rows() {
-            return capture.emit_deletion(&old, cx);
+            return capture.emit_deletion(&old, cx.statement(), cx.eval());
         }
         let has_old =
             capture.has_full_identity() || capture.identity.iter().any(|key| !old[*key].is_identical(&new[*key]));

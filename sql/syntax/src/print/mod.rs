@@ -54,12 +54,19 @@ pub struct Printer {
     style: Style,
     /// The indentation of the current place: 8 for each query around it, and 4 for each CASE.
     margin: usize,
+    /// The name that is written for the role SESSION_USER.
+    session_user: Option<String>,
 }
 
 impl Printer {
     /// A printer with a style.
     pub fn new(style: Style) -> Self {
         Self { style, ..Self::default() }
+    }
+
+    /// A printer that writes a name wherever SESSION_USER specifies a role.
+    pub fn naming_session_user(session_user: Option<String>) -> Self {
+        Self { session_user, ..Self::default() }
     }
 
     /// A space or, in the indented style, a new line that is indented by so much more than its query.

@@ -28,6 +28,9 @@ system_views! { "pg_catalog"
         substream: BOOL, subtwophasestate: INTERNAL_CHAR, subdisableonerr: BOOL, subconninfo: TEXT,
         subslotname: NAME, subsynccommit: TEXT, subpublications: TEXT_ARRAY
     }
+    12922 alluvium_publications = alluvium_publications {
+        pubid: OID, pubname: NAME, ddl: BOOL
+    }
 }
 
 fn attribute_numbers(columns: Option<&[usize]>) -> Datum {
@@ -59,6 +62,13 @@ fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             oid: found.oid, pubname: &found.name, pubowner: found.owner, puballtables: found.all_tables,
             pubinsert: insert, pubupdate: update, pubdelete: delete, pubtruncate: truncate, pubviaroot: found.via_root);
+    }
+    Ok(())
+}
+
+fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for found in context.catalog.publications() {
+        row!(rows, pubid: found.oid, pubname: &found.name, ddl: found.ddl);
     }
     Ok(())
 }

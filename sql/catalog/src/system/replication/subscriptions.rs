@@ -30,7 +30,8 @@ system_views! {
     12920 alluvium_subscriptions = alluvium_subscriptions {
         subid: OID, subname: NAME, state: TEXT, received_lsn: PG_LSN, applied_lsn: PG_LSN, lag: INTERVAL,
         transactions: INT8, missing_rows: INT8, errors: INT8, error_time: TIMESTAMPTZ, error_code: TEXT,
-        error_message: TEXT, error_detail: TEXT, error_table: TEXT, error_key: TEXT, error_lsn: PG_LSN
+        error_message: TEXT, error_detail: TEXT, error_table: TEXT, error_key: TEXT, error_lsn: PG_LSN, origin: TEXT,
+        copy_jobs: INT4, ddl_role: NAME
     }
     12921 alluvium_subscription_tables = alluvium_subscription_tables {
         subid: OID, subname: NAME, relid: OID, schemaname: NAME, tablename: NAME, state: TEXT, copied_rows: INT8,
@@ -107,6 +108,8 @@ fn pg_subscription_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
 fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let is_superuser = context.catalog.is_superuser(context.information().current_role());
     for SubscriptionStatus { oid, name, state, applied_lsn, lag_us, worker, .. } in of_database(context)? {
+        let defined = context.catalog.subscription(oid);
+        let ddl_role = defined.and_then(|defined| context.catalog.role(defined.ddl_role?));
         let (last, error_us) = worker.last_error.unzip();
         let (last, shown) = (last.as_ref(), last.as_ref().filter(|_| is_superuser));
         row!(rows, subid: oid, subname: name, state: state.as_str(),
@@ -118,7 +121,9 @@ fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
             error_message: shown.map(|last| last.error.message()),
             error_detail: shown.and_then(|last| last.error.fields().detail.as_ref()),
             error_table: last.and_then(|last| last.table.as_ref()), error_key: shown.and_then(|last| last.key.as_ref()),
-            error_lsn: last.and_then(|last| last.lsn).map(lsn));
+            error_lsn: last.and_then(|last| last.lsn).map(lsn),
+            origin: defined.map(|defined| if defined.local_origin_only { "none" } else { "any" }),
+            copy_jobs: defined.map(|defined| i32::from(defined.copy_jobs)), ddl_role: ddl_role.map(|role| &role.name));
     }
     Ok(())
 }

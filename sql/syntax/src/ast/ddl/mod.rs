@@ -119,6 +119,20 @@ pub enum Ddl {
 }
 
 impl Ddl {
+    /// Makes it fit for a subscriber, which runs it in a transaction block and lacks the indexes whose concurrent build has failed.
+    pub fn remove_concurrently(&mut self) {
+        match self {
+            Self::CreateIndex(create) => create.concurrently = false,
+            Self::Drop(drop) if drop.kind == ObjectKind::Index => (drop.concurrently, drop.if_exists) = (false, true),
+            Self::AlterTable(alter) => {
+                if let [TableAction::DetachPartition { mode, .. }] = &mut alter.actions[..] {
+                    *mode = None;
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// The command tag, such as `CREATE TABLE`.
     pub fn tag(&self) -> String {
         let of_kind = |verb: &str, kind: ObjectKind| format!("{verb} {}", kind.sql());

@@ -11,7 +11,10 @@ impl Print for RoleSpec {
         match self {
             Self::Name(name) => out.node(name),
             Self::CurrentUser => out.text("CURRENT_USER"),
-            Self::SessionUser => out.text("SESSION_USER"),
+            Self::SessionUser => match out.session_user.clone() {
+                Some(name) => out.name(&name),
+                None => out.text("SESSION_USER"),
+            },
             Self::Public => out.text("PUBLIC"),
         };
     }

@@ -1,0 +1,89 @@
+//! DDL statements as changes. Each is an insertion into `alluvium.ddl`, a table that exists only to give them a name and columns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::{DataType, Datum, Row};
+
+use crate::{Catalog, Table};
+
+/// A row of `alluvium.ddl`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DdlRow {
+    /// The `current_user` of the statement.
+    pub role: String,
+    /// Values of [`DdlRow::SETTINGS`]. The column holds them as a JSON object.
+    pub settings: BTreeMap<String, String>,
+    pub statement: String,
+}
+
+impl DdlRow {
+    /// The table's schema.
+    pub const SCHEMA: &str = "alluvium";
+    /// The table's name.
+    pub const TABLE: &str = "ddl";
+    /// The table's columns, all of type `text`.
+    pub const COLUMNS: [&str; 3] = ["role", "settings", "statement"];
+    /// The settings that decide the meaning of names and constants. A row can set no others.
+    pub const SETTINGS: [&str; 10] = [
+        "search_path",
+        "DateStyle",
+        "IntervalStyle",
+        "TimeZone",
+        "array_nulls",
+        "bytea_output",
+        "default_text_search_config",
+        "extra_float_digits",
+        "standard_conforming_strings",
+        "transform_null_equals",
+    ];
+
+    /// The values of its columns.
+    pub fn encode(&self) -> Row {
+        let settings = serde_json::json!(self.settings).to_string();
+        [&self.role, &settings, &self.statement].into_iter().map(Datum::text).collect()
+    }
+
+    /// Reads the texts of the columns. 08P01 for malformed or unknown settings.
+    pub fn decode([role, settings, statement]: [&str; 3]) -> Result<Self> {
+        const MAX_SETTINGS_BYTES: usize = 1 << 20;
+        let settings = (settings.len() <= MAX_SETTINGS_BYTES)
+            .then(|| serde_json::from_str::<BTreeMap<String, String>>(settings).ok())
+            .flatten()
+            .filter(|settings| settings.keys().all(|name| Self::SETTINGS.contains(&name.as_str())))
+            .ok_or_else(|| SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid settings of a replicated statement"))?;
+        Ok(Self { role: role.to_owned(), settings, statement: statement.to_owned() })
+    }
+}
+
+impl Catalog {
+    /// Whether a publication of the database has the option `ddl`.
+    pub fn publishes_ddl(&self) -> bool {
+        self.publications().any(|publication| publication.ddl)
+    }
+
+    /// Whether a table has the reserved name. Writes to it are never captured: subscribers would execute them.
+    pub fn is_ddl_table(&self, table: &Table) -> bool {
+        table.name == DdlRow::TABLE && self.schema_name(table.schema) == Some(DdlRow::SCHEMA)
+    }
+
+    /// The table `alluvium.ddl`. 55000 unless it has its columns, and superusers own it and its schema.
+    pub fn ddl_table(&self) -> Result<&Arc<Table>> {
+        let is_sound = |table: &&Arc<Table>| {
+            let columns = table.columns.iter().map(|column| (column.name.as_str(), column.data_type, column.dropped));
+            columns.eq(DdlRow::COLUMNS.map(|name| (name, DataType::TEXT, false)))
+                && table.is_publishable()
+                && !table.is_partitioned()
+                && self.is_superuser(table.owner)
+                && self.schema(table.schema).is_some_and(|schema| self.is_superuser(schema.owner))
+        };
+        let found = self.relation(Some(DdlRow::SCHEMA), DdlRow::TABLE, &[]);
+        found.and_then(|found| self.table(found.oid())).filter(is_sound).ok_or_else(|| {
+            let message = "publications with the option \"ddl\" require the table alluvium.ddl";
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(
+                "It must have the text columns role, settings and statement, and superusers must own it and its schema.",
+            )
+        })
+    }
+}

@@ -1,0 +1,177 @@
+//! The capture of DDL statements, for publications with the option `ddl`.
+//!
+//! A subscriber runs each statement again, so it must compute the same rows. Where it might not, it is given the results:
+//!
+//! ```text
+//! CREATE TABLE AS                    the table's definition, and then its rows
+//! ADD COLUMN with a stable default   the statement with the value of the default
+//! a rewrite that is not immutable    the statement, and then all rows anew
+//! ```
+
+mod portable;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::changes::{DdlRow, new_tables_lock};
+use alluvium_catalog::persistence::object::ObjectKey;
+use alluvium_catalog::{Catalog, Column, Oid, TEMPORARY_SCHEMA_PREFIX, Table};
+use alluvium_executor::TableCapture;
+use alluvium_executor::table::require_immutable;
+use alluvium_planner::plan::Expr;
+use alluvium_syntax::ast::{CreateTableAs, Ddl, Statement};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{DataType, Datum};
+
+pub use self::portable::is_replicable;
+use crate::tables::alter_table::table_of;
+use crate::transaction::DdlTransaction;
+
+/// The table stays empty, because a subscriber's initial copy of it would be executed.
+const DDL_TABLE: &str = "
+    CREATE TABLE alluvium.ddl (role text, settings text, statement text, CONSTRAINT is_empty CHECK (false));
+    GRANT USAGE ON SCHEMA alluvium TO PUBLIC;
+    GRANT SELECT ON alluvium.ddl TO PUBLIC";
+
+/// The effects of a running statement that decide how it is published.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// The permanent objects whose catalog rows it has written or deleted.
+    permanent: BTreeSet<Oid>,
+    has_temporary: bool,
+    /// The values that stable defaults have given to existing rows, by the name of the new column.
+    defaults: BTreeMap<String, (Datum, DataType)>,
+    /// For each table, the columns whose new values a subscriber cannot compute.
+    unrepeatable: BTreeMap<Oid, Vec<usize>>,
+}
+
+impl Outcome {
+    /// Notes the write or the deletion of a catalog row.
+    pub fn note_write(&mut self, key: ObjectKey) {
+        if key.is_temporary() {
+            self.has_temporary = true;
+        } else {
+            self.permanent.insert(key.oid);
+        }
+    }
+
+    /// Notes that a column of all rows is computed by an expression.
+    pub fn note_computed(&mut self, table: Oid, column: usize, expr: &Expr) {
+        if require_immutable(expr, "").is_err() {
+            self.unrepeatable.entry(table).or_default().push(column);
+        }
+    }
+
+    /// Notes that the rows of a table get a new column, whose one value has come from its own default or that of its domain.
+    pub fn note_default(&mut self, table: &Table, column: &Column, expr: &Expr) {
+        if column.default.is_some() && require_immutable(expr, "").is_err() {
+            self.defaults.insert(column.name.clone(), (column.missing.clone(), column.data_type));
+        } else if !column.missing.is_null() {
+            self.note_computed(table.oid, table.columns.len(), expr);
+        }
+    }
+}
+
+impl DdlTransaction<'_> {
+    /// Creates `alluvium.ddl` unless it exists.
+    pub(super) fn provide_ddl_table(&mut self) -> Result<()> {
+        if self.catalog.schema_oid(DdlRow::SCHEMA).is_none() {
+            self.run_script("CREATE SCHEMA alluvium")?;
+        }
+        if self.catalog.relation(Some(DdlRow::SCHEMA), DdlRow::TABLE, &[]).is_none() {
+            self.run_script(DDL_TABLE)?;
+        }
+        self.catalog.ddl_table().map(drop)
+    }
+
+    fn run_script(&mut self, script: &str) -> Result<()> {
+        for parsed in alluvium_syntax::parse(script)? {
+            if let Statement::Ddl(statement) = &parsed.ast {
+                crate::dispatch(statement, self)?;
+                self.next_step_at_newest()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows each statement, and captures it if it is published. `before` is the catalog with which it began.
+    pub fn capture_statement(&mut self, statement: &Ddl, before: &Catalog) -> Result<()> {
+        let outcome = std::mem::take(&mut self.outcome);
+        let has_effect = match statement {
+            Ddl::CreateTableAs(create) if !create.materialized => false,
+            Ddl::Refresh(_) => true,
+            // A concurrent statement may have made its changes in other transactions.
+            _ if crate::forbidden_in_block(statement).is_some() => !outcome.has_temporary && !self.is_on_replica(),
+            _ => !outcome.permanent.is_empty(),
+        };
+        if !has_effect || !is_replicable(statement) || !self.publishes_ddl()? {
+            return Ok(());
+        }
+        // A subscriber need not have this table.
+        let own = self.catalog.ddl_table()?;
+        if !outcome.permanent.is_empty() && outcome.permanent.iter().all(|oid| [own.oid, own.schema].contains(oid)) {
+            return Ok(());
+        }
+        self.emit_statement(self.portable_text(statement, before, &outcome)?)?;
+        outcome.unrepeatable.iter().try_for_each(|(table, columns)| self.resend(&table_of(self, *table)?, columns))
+    }
+
+    /// Captures the definition of the table of CREATE TABLE AS, before its rows.
+    pub fn capture_definition(&mut self, table: &Table, statement: &CreateTableAs) -> Result<()> {
+        if table.is_publishable() && self.publishes_ddl()? {
+            self.emit_statement(self.definition_text(table, statement))?;
+        }
+        Ok(())
+    }
+
+    /// Whether DDL is published. No publication can begin to publish it until this transaction ends.
+    fn publishes_ddl(&mut self) -> Result<bool> {
+        let (transaction, key) = (self.context.transaction, new_tables_lock(self.context.database));
+        transaction.interrupt().suspension.forbid();
+        transaction.lock_table(key, TableLockMode::RowExclusive, WaitPolicy::Block)?;
+        self.refresh()?;
+        Ok(self.catalog.publishes_ddl())
+    }
+
+    fn emit_statement(&self, statement: String) -> Result<()> {
+        let (eval, mut settings) = (self.context.eval, BTreeMap::new());
+        for name in DdlRow::SETTINGS {
+            settings.insert(name.to_owned(), eval.session.system_information().setting(name)?);
+        }
+        let path = self
+            .context
+            .search_path
+            .iter()
+            .filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX) && !name.is_empty());
+        settings.insert("search_path".to_owned(), Vec::from_iter(path.map(|name| quote_identifier(name))).join(", "));
+        let row = DdlRow { role: self.current_role()?.name.clone(), settings, statement };
+        match TableCapture::for_ddl(self.catalog.ddl_table()?, &self.catalog, eval)? {
+            Some(capture) => capture.insert(&row.encode(), &self.statement(), eval),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces a subscriber's rows of a locked table, whose `computed` columns may differ there.
+    fn resend(&self, table: &Arc<Table>, computed: &[usize]) -> Result<()> {
+        let eval = self.context.eval;
+        let Some(capture) = TableCapture::for_ddl(table, &self.catalog, eval)? else { return Ok(()) };
+        self.next_step_at_newest()?;
+        if self.is_empty(table)? {
+            return Ok(());
+        }
+        let statement = self.statement();
+        match table.replica_identity_index() {
+            // PostgreSQL does not truncate a table that a foreign key refers to.
+            Some((_, key))
+                if !key.iter().any(|at| computed.contains(at)) && !self.catalog.references_into(table).is_empty() =>
+            {
+                self.for_each_row(table, &key, |_, row| capture.emit_deletion(row, &statement, eval))?;
+            }
+            _ => TableCapture::truncate(std::slice::from_ref(&capture), (false, false), &statement, eval)?,
+        }
+        let columns: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
+        self.for_each_row(table, &columns, |_, row| capture.insert(row, &statement, eval))
+    }
+}

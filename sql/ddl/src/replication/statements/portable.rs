@@ -1,0 +1,108 @@
+//! The text of a published statement. It has the same effect in another session, and can run in a transaction block.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{Catalog, Column, Table};
+use alluvium_syntax::Printer;
+use alluvium_syntax::ast::{
+    AlterObject, ColumnAction, ColumnDefinition, Comment, ConstraintKind, CreateTableAs, Ddl, DropObjects, Grant,
+    GrantTarget, Literal, ObjectAddress, ObjectKind, Persistence, QualifiedName, TableAction, TableElement,
+};
+use alluvium_types::text::{self, quote_identifier};
+
+use super::Outcome;
+use crate::transaction::DdlTransaction;
+
+/// Whether statements of this kind are published, and executed by a subscriber. They concern one database, and hold no credentials.
+pub fn is_replicable(statement: &Ddl) -> bool {
+    use ObjectKind::{Publication, Subscription};
+    match statement {
+        Ddl::CreatePublication(_)
+        | Ddl::AlterPublication(_)
+        | Ddl::CreateSubscription(_)
+        | Ddl::AlterSubscription(_) => false,
+        Ddl::Drop(DropObjects { kind: Publication | Subscription, .. })
+        | Ddl::AlterObject(AlterObject { kind: Publication | Subscription, .. })
+        | Ddl::Comment(Comment { kind: Publication | Subscription, .. }) => false,
+        Ddl::ReassignOwned(_) => true,
+        _ => crate::fires_event_triggers(statement),
+    }
+}
+
+impl DdlTransaction<'_> {
+    /// The text of a statement that has run. `before` is the catalog with which it began.
+    pub(super) fn portable_text(&self, statement: &Ddl, before: &Catalog, outcome: &Outcome) -> Result<String> {
+        let is_temporary = |name: &QualifiedName| {
+            let found = before.relation(name.schema(), &name.name, self.context.search_path);
+            found.is_some_and(|found| before.is_temporary(found.schema()))
+        };
+        let mut statement = statement.clone();
+        statement.remove_concurrently();
+        match &mut statement {
+            Ddl::Drop(DropObjects { kind, objects, .. })
+            | Ddl::Grant(Grant { target: GrantTarget::Objects(kind, objects), .. })
+                if kind.is_relation() =>
+            {
+                objects.retain(|object| !matches!(object, ObjectAddress::Name(name) if is_temporary(name)));
+            }
+            Ddl::CreateTable(create) => {
+                if create
+                    .elements
+                    .iter()
+                    .any(|part| matches!(part, TableElement::Like(like) if is_temporary(&like.source)))
+                {
+                    return Err(SqlError::unsupported("publishing a table that is created LIKE a temporary table"));
+                }
+                // Every table is logged here.
+                create.persistence = Persistence::Permanent;
+            }
+            Ddl::AlterTable(alter) => {
+                for mut action in std::mem::take(&mut alter.actions) {
+                    let restoring = match &mut action {
+                        TableAction::AddColumn { column, .. } => self.pin_default(column, outcome)?,
+                        _ => None,
+                    };
+                    alter.actions.extend(std::iter::once(action).chain(restoring));
+                }
+            }
+            _ => {}
+        }
+        let session_user = self.catalog.role(self.context.session_role).map(|role| role.name.clone());
+        let mut out = Printer::naming_session_user(session_user);
+        out.node(&statement);
+        Ok(out.finish())
+    }
+
+    /// Replaces a stable default by the value that it had. Returns the action that sets the default again.
+    fn pin_default(&self, column: &mut ColumnDefinition, outcome: &Outcome) -> Result<Option<TableAction>> {
+        let Some((value, data_type)) = outcome.defaults.get(&column.name.name) else { return Ok(None) };
+        let literal = if value.is_null() {
+            Literal::Null
+        } else {
+            let mut shown = String::new();
+            text::format(value, *data_type, self.context.eval, &mut shown)?;
+            Literal::String(shown)
+        };
+        for constraint in &mut column.qualifiers.constraints {
+            if let ConstraintKind::Default(default) = &mut constraint.kind {
+                let action = ColumnAction::SetDefault(Some(std::mem::replace(default, literal.into())));
+                return Ok(Some(TableAction::AlterColumn { name: column.name.clone(), action }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The CREATE TABLE for the table of a CREATE TABLE AS.
+    pub(super) fn definition_text(&self, table: &Table, statement: &CreateTableAs) -> String {
+        let define = |column: &Column| {
+            let collation = column.collation.and_then(|oid| self.catalog.collation_name(oid, &[]));
+            let collation = collation.map(|name| format!(" COLLATE {name}")).unwrap_or_default();
+            let data_type = column.data_type.full_name(self.context.eval);
+            format!("{} {data_type}{collation}", quote_identifier(&column.name))
+        };
+        let columns: Vec<String> = table.columns.iter().map(define).collect();
+        let mut out = Printer::default();
+        out.text("CREATE TABLE ").text(&self.catalog.qualified_name(table.schema, &table.name));
+        out.text(" (").text(&columns.join(", ")).text(")").parenthesized_clause(" WITH ", &statement.storage.options);
+        out.finish()
+    }
+}
