@@ -8,7 +8,9 @@
 //! - A change is skipped if the initial copy of its table holds its commit.
 //! - Code of a table's owner runs with that role's rights, in a security-restricted operation.
 //! - The source is not trusted: it can write only to the subscription's tables, and a message out of order is 08P01.
+//!   It can run DDL only as far as the subscription allows.
 
+mod ddl;
 mod relations;
 mod session;
 mod target;
@@ -143,6 +145,10 @@ impl Applier {
                 return Err(violation("a message is out of order, or was not requested").into());
             }
             (_, Some(SourceTransaction { is_skipped: true, .. })) => {}
+            (Message::Insert { relation, new }, Some(current)) if self.relations.is_ddl(*relation) => {
+                let row = self.relations.ddl_row(*relation, new)?;
+                self.execute(&row, current.commit)?;
+            }
             (Message::Insert { relation, new }, Some(current)) => {
                 self.write(*relation, RowChange::Insert { new }, current.commit)?;
             }

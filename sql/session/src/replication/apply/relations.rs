@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_decoding::protocol::{Relation, Value};
 use alluvium_storage::Lsn;
@@ -116,6 +117,38 @@ impl Relations {
         Ok(())
     }
 
+    /// Whether a relation of the source is `alluvium.ddl`.
+    pub fn is_ddl(&self, relation: u32) -> bool {
+        self.described.get(&relation).is_some_and(|table| table.name.is_ddl())
+    }
+
+    /// Reads a row of that relation.
+    pub fn ddl_row(&self, relation: u32, row: &[Value<'_>]) -> Result<DdlRow> {
+        let columns = &self.described.get(&relation).ok_or_else(|| undescribed(relation))?.columns;
+        let texts = DdlRow::COLUMNS.map(|name| match row.get(columns.iter().position(|column| column == name)?)? {
+            Value::Text(bytes) => str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')),
+            _ => None,
+        });
+        match texts {
+            [Some(role), Some(settings), Some(statement)] => DdlRow::decode([role, settings, statement]),
+            _ => Err(violation("a row of alluvium.ddl is incomplete")),
+        }
+    }
+
+    /// Adds a table that needs no initial copy.
+    pub fn subscribe(&mut self, table: Oid) {
+        self.subscribed.0.insert(table, Some(Copied::default()));
+    }
+
+    pub fn unsubscribe(&mut self, table: Oid) {
+        self.subscribed.0.remove(&table);
+    }
+
+    /// The tables whose initial copies hold a commit.
+    pub fn copied_after(&self, commit: Lsn) -> impl Iterator<Item = Oid> {
+        self.subscribed.0.keys().copied().filter(move |table| !self.subscribed.applies(*table, commit))
+    }
+
     /// Notes that the locks of the tables have been released.
     pub fn end_transaction(&mut self) {
         self.catalog = None;
@@ -137,6 +170,8 @@ impl Relations {
         }
         let oid = match &table.writer {
             Some(writer) if writer.epoch == self.epoch => writer.target.table.oid,
+            // The source may delete its record of statements.
+            _ if table.name.is_ddl() => return Ok(true),
             _ => local_table(&catalog, &table.name)?.oid,
         };
         if !self.subscribed.applies(oid, commit) {
@@ -154,7 +189,7 @@ impl Relations {
     /// Applies a TRUNCATE. The source names every table that a CASCADE has reached.
     pub fn truncate(&self, runner: &Runner, relations: &[u32], restart_identity: bool, commit: Lsn) -> Result<()> {
         let mut names = BTreeMap::new();
-        for relation in relations {
+        for relation in relations.iter().filter(|relation| !self.is_ddl(**relation)) {
             runner.context.interrupt.check()?;
             let name = &self.described.get(relation).ok_or_else(|| undescribed(*relation))?.name;
             let oid = local_table(&*runner.context.catalog()?, name)?.oid;

@@ -22,11 +22,17 @@ struct World {
 
 impl World {
     fn new() -> Self {
+        Self::after("SELECT 1")
+    }
+
+    /// The same after further statements.
+    fn after(statements: &str) -> Self {
         let temporary = tempfile::tempdir().unwrap();
         let server = testing::server(temporary.path());
         let mut client = testing::connect(&server);
         query(&mut client, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int)");
         query(&mut client, &create("s"));
+        query(&mut client, statements);
         let catalog = client.context.catalog().unwrap();
         let table = catalog.relation(Some("public"), "t", &[]).unwrap().oid();
         let open = || {
@@ -131,4 +137,41 @@ fn statements_subscriptions_and_jobs_are_bounded() {
     let refused = (2..99).find(|number| query(&mut world.client, &create(&format!("s{number}"))) == "53400");
     assert_eq!(refused, Some(65));
     assert_eq!(query(&mut world.client, "ALTER SUBSCRIPTION s SET (copy_jobs = 17)"), "22023");
+}
+
+/// The messages of a statement.
+fn ddl(row: [&str; 3]) -> [Message<'_>; 2] {
+    let column = |name| Column { is_key: false, name, type_oid: 25, type_modifier: -1 };
+    let (identity, columns) = (ReplicaIdentity::Default, ["role", "settings", "statement"].map(column).into());
+    [
+        Message::Relation(Relation { oid: 9, schema: "alluvium", name: "ddl", identity, columns }),
+        Message::Insert { relation: 9, new: row.map(|text| Value::Text(text.as_bytes())).into() },
+    ]
+}
+
+#[test]
+fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
+    const SETUP: &str = "CREATE ROLE app; CREATE ROLE stranger; CREATE ROLE boss SUPERUSER; GRANT boss TO app;
+        GRANT CREATE ON SCHEMA public TO app, stranger; ALTER TABLE t OWNER TO app; ALTER SUBSCRIPTION s SET (ddl_role = app)";
+    let (create, long) = ("CREATE TABLE public.n ()", format!("{{{}}}", " ".repeat(1 << 20)));
+    let escape = "CREATE MATERIALIZED VIEW public.v AS SELECT set_config('role', 'boss', false)";
+    for (row, lsn, expected) in [
+        (["app", "{}", create], 30, None),
+        (["boss", "{}", create], 30, Some("42501")),
+        (["stranger", "{}", create], 30, Some("42501")),
+        (["absent", "{}", create], 30, Some("42704")),
+        (["app", "{}", "DROP TABLE public.other"], 30, Some("42501")),
+        (["app", "{}", "CREATE TEMP TABLE n ()"], 30, Some("42501")),
+        (["app", "{}", escape], 30, Some("42501")),
+        (["app", "{}", "ALTER ROLE app PASSWORD 'known'"], 30, Some("08P01")),
+        (["app", "{}", "CREATE TABLE public.n (); COMMIT"], 30, Some("08P01")),
+        (["app", r#"{"role": "boss"}"#, create], 30, Some("08P01")),
+        (["app", long.as_str(), create], 30, Some("08P01")),
+        (["app", "{}", "ALTER TABLE public.t ALTER id TYPE int8 USING id * 2"], 19, Some("55000")),
+    ] {
+        let mut world = World::after(SETUP);
+        world.send(&[begin(lsn)]).unwrap();
+        let failure = world.send(&ddl(row)).err();
+        assert_eq!(failure.as_ref().map(|failure| failure.error.code()), expected, "{} {}", row[0], row[2]);
+    }
 }

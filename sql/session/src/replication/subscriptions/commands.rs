@@ -132,7 +132,8 @@ impl Runner {
             self.context.notify(Severity::Warning, SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
         let (names, catalog) = (publisher.tables()?, self.context.catalog()?);
-        let wanted = names.iter().map(|name| local_table(&catalog, name).map(|table| table.oid));
+        let wanted =
+            names.iter().filter(|name| !name.is_ddl()).map(|name| local_table(&catalog, name).map(|table| table.oid));
         let wanted = wanted.collect::<Result<BTreeSet<Oid>>>()?;
         self.with_progress(subscription.oid, |rows| {
             let known: BTreeSet<Oid> = rows.read()?.tables.into_keys().collect();

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{POSTGRES_DATABASE_OID, Subscription, SubscriptionHome};
 use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::text::quote_identifier;
@@ -23,6 +24,13 @@ use crate::Server;
 pub struct RelationName {
     pub schema: String,
     pub name: String,
+}
+
+impl RelationName {
+    /// Whether it is `alluvium.ddl`, whose rows are executed and never copied or stored.
+    pub(crate) fn is_ddl(&self) -> bool {
+        self.name == DdlRow::TABLE && self.schema == DdlRow::SCHEMA
+    }
 }
 
 impl std::fmt::Display for RelationName {

@@ -1,0 +1,100 @@
+//! The execution of replicated DDL.
+//!
+//! The source names the role of a statement, and is not trusted. So the option `ddl_role` bounds the roles that it can name, and the
+//! statement runs in a security-restricted operation, which cannot return to the rights of the subscription's owner.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::changes::DdlRow;
+use alluvium_catalog::{Catalog, Oid, Subscription, Table};
+use alluvium_settings::Scope;
+use alluvium_storage::Lsn;
+use alluvium_syntax::ast::{Ddl, ParsedStatement, Statement};
+
+use super::{Applier, violation};
+use crate::replication::subscriptions::progress::Copied;
+use crate::runner::Runner;
+
+/// A body may name objects that only the source has. The query of a materialized view is planned like any other.
+const SETTINGS: [(&str, &str); 2] = [("check_function_bodies", "off"), ("enable_seqscan", "on")];
+/// The part of a statement that its error shows.
+const SHOWN_BYTES: usize = 1000;
+
+impl Applier {
+    /// Executes a statement of the source transaction that commits at `commit`, and subscribes to the tables that it creates.
+    pub(super) fn execute(&mut self, row: &DdlRow, commit: Lsn) -> Result<()> {
+        let runner = self.worker.runner()?;
+        let before = runner.context.catalog()?;
+        let role = permitted_role(&self.worker.subscription, &row.role, &before)?;
+        run(&runner, role, row).map_err(|error| {
+            let shown = &row.statement[..row.statement.floor_char_boundary(SHOWN_BYTES)];
+            let detail = error.fields().detail.as_ref().map(|detail| format!("{detail}\n")).unwrap_or_default();
+            error.with_detail(format!("{detail}The replicated statement was: {shown}"))
+        })?;
+        let after = runner.context.catalog()?;
+        for old in self.relations.copied_after(commit).filter_map(|oid| before.table(oid)) {
+            if after.table(old.oid).is_none_or(|new| !has_same_rows(old, new)) {
+                let message = format!("table \"{}\" was altered at the publisher before its initial copy", old.name);
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_detail("The copy already has the effect of the statement. Create the subscription again."));
+            }
+        }
+        // The tables that other sessions have created meanwhile are committed.
+        let committed = runner.context.server.catalogs.committed(runner.context.database)?;
+        for table in after.tables().filter(|table| table.is_publishable()) {
+            if before.table(table.oid).is_none() && committed.table(table.oid).is_none() {
+                self.worker.with_progress(|rows| rows.put_table(table.oid, Some(Copied::default())))?;
+                self.relations.subscribe(table.oid);
+            }
+        }
+        for table in before.tables().filter(|table| after.table(table.oid).is_none()) {
+            self.worker.with_progress(|rows| rows.delete_table(table.oid))?;
+            self.relations.unsubscribe(table.oid);
+        }
+        Ok(())
+    }
+}
+
+/// Whether two versions of a table have the same values under the same names.
+fn has_same_rows(old: &Table, new: &Table) -> bool {
+    let columns = |table: &Table| Vec::from_iter(table.live_columns().map(|(at, column)| (at, column.name.clone())));
+    (old.schema, &old.name, old.rewrites, columns(old)) == (new.schema, &new.name, new.rewrites, columns(new))
+}
+
+fn permitted_role(subscription: &Subscription, name: &str, catalog: &Catalog) -> Result<Oid> {
+    let refused = |message: String| {
+        SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            .with_detail("The subscription's option ddl_role must name the role of the statement, or a member of it.")
+    };
+    let Some(limit) = subscription.ddl_role else {
+        return Err(refused(format!("subscription \"{}\" does not accept DDL", subscription.name)));
+    };
+    let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
+    let role = catalog.role_by_name(name).ok_or_else(missing)?.oid;
+    if catalog.is_superuser(limit) || (catalog.is_member(limit, role) && !catalog.is_superuser(role)) {
+        return Ok(role);
+    }
+    Err(refused(format!("permission denied to execute replicated DDL as role \"{name}\"")))
+}
+
+fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
+    let parsed = alluvium_syntax::parse(&row.statement)?;
+    let mut statement = match &parsed[..] {
+        [ParsedStatement { ast: Statement::Ddl(ddl), .. }] if alluvium_ddl::is_replicable(ddl) => Ddl::clone(ddl),
+        // Where PostgreSQL's event trigger cannot tell the statement, it sends the reason as a comment.
+        [] => return Err(SqlError::unsupported("a schema change that the publisher could not capture")),
+        _ => return Err(violation("expected one DDL statement of a kind that is published")),
+    };
+    statement.remove_concurrently();
+    // The rows of a table follow in the stream.
+    if let Ddl::CreateTableAs(create) = &mut statement {
+        create.with_data &= create.materialized;
+    }
+    let context = &runner.context;
+    context.restricted(role, || {
+        for (name, value) in row.settings.iter().map(|(name, value)| (name.as_str(), value.as_str())).chain(SETTINGS) {
+            context.set_setting(name, Some(value), Scope::Local)?;
+        }
+        context.settings_changed();
+        runner.execute_ddl(&statement, &row.statement, None).map(drop)
+    })
+}
