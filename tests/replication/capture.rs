@@ -148,7 +148,7 @@ fn every_write_path_is_captured() {
         ("INSERT INTO t SELECT i, 'a' FROM generate_series(1, 2) i", "Insert t (1,a); Insert t (2,a)"),
         ("INSERT INTO t VALUES (1, 'b') ON CONFLICT (id) DO UPDATE SET v = 'c'", "Update t (1,c)"),
         ("MERGE INTO t USING (VALUES (7)) s (id) ON t.id = s.id WHEN MATCHED THEN DELETE", "Delete t (7,)"),
-        ("UPDATE t SET id = id + 1", "Delete t (1,); Update t (2,) (3,a); Insert t (2,c)"),
+        ("UPDATE t SET id = id + 1", "Update t (2,) (3,a); Update t (1,) (2,c)"),
         (
             "INSERT INTO child VALUES (2); DELETE FROM t WHERE id = 2",
             "Insert child (2); Delete t (2,); Delete child (2)",
@@ -167,6 +167,42 @@ fn every_write_path_is_captured() {
             "Insert typed (({sad},1))",
         ),
     ]);
+}
+
+#[test]
+fn a_unique_key_is_given_up_before_it_is_taken() {
+    let bed = Bed::new(
+        "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2);
+         CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
+         CREATE PUBLICATION p FOR TABLE t; CREATE PUBLICATION other FOR TABLE t WITH (publish = 'insert')",
+    );
+    bed.check(&[
+        ("UPDATE t SET u = u + 1", "Update t (2,3); Update t (1,2)"),
+        // Each row waits for the other, in different indexes.
+        ("UPDATE t SET id = id + 1, u = u - 1", "Delete t (1,); Delete t (2,); Insert t (2,1); Insert t (3,2)"),
+        (
+            "MERGE INTO t USING (VALUES (2), (3), (9)) s (id) ON t.id = s.id
+             WHEN MATCHED THEN UPDATE SET u = u + 1 WHEN NOT MATCHED THEN INSERT VALUES (9, 1)",
+            "Update t (3,3); Update t (2,2); Insert t (9,1)",
+        ),
+        ("CREATE TRIGGER k BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION keep()", ""),
+        ("UPDATE t SET id = id + 1 WHERE id < 9", "Delete t (2,); Update t (3,) (4,3); Insert t (3,2)"),
+        ("ALTER PUBLICATION p SET (publish = 'insert'); ALTER PUBLICATION other SET (publish = 'update')", ""),
+        ("UPDATE t SET id = id + 1 WHERE id < 9", ""),
+    ]);
+}
+
+#[test]
+fn updates_are_split_if_their_order_exceeds_work_mem() {
+    let bed = Bed::new(
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 5000); CREATE PUBLICATION p FOR TABLE t",
+    );
+    for (work_mem, count, last) in [("128kB", 5000, "Update t (1) (2)"), ("64kB", 10_000, "Insert t (5002)")] {
+        let before = bed.server.store.durable_lsn();
+        bed.run(&mut connect(&bed.server), &format!("SET work_mem = '{work_mem}'; UPDATE t SET id = id + 1")).unwrap();
+        let changes = bed.changes(before);
+        assert_eq!((changes.len(), changes.last().unwrap().as_str()), (count, last));
+    }
 }
 
 #[test]

@@ -88,6 +88,7 @@ pub(crate) struct Context {
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
     /// The last answer of [`Context::capture_of`].
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
+    pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// Rows that searches may still read.
     pub(super) allowance: Cell<u32>,
@@ -123,6 +124,7 @@ impl Context {
             references: References::default(),
             postponed: Cell::new(None),
             last_capture: Cell::new(None),
+            change_order: RefCell::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),
@@ -151,6 +153,7 @@ impl Context {
             references: References::default(),
             postponed: Cell::new(None),
             last_capture: Cell::new(None),
+            change_order: RefCell::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),

@@ -1,7 +1,8 @@
 //! The stored form of a [`Change`]. The feed keeps the list of its descriptions beside it.
 //!
 //! ```text
-//! row        1 insert, 2 update, 3 delete; + 8 with an old row · for each filter: old passes + 2 × new passes · old row · new row
+//! row        1 insert, 2 update, 3 delete; + 8 with an old row; + 16 for a half of an update ·
+//!            for each filter: old passes + 2 × new passes · old row · new row
 //!            a new row has a value for each column, and an old one for each column of the replica identity
 //! value      varint: 0 NULL, 1 unchanged, or 2 + length and then the bytes of `alluvium_types::codec`
 //! truncate   4 · cascade + 2 × restart identity
@@ -21,6 +22,7 @@ use super::{Change, ColumnDescription, Description, FilterResult, RowAction, Row
 const TRUNCATE: u8 = 4;
 const MESSAGE: u8 = 5;
 const HAS_OLD: u8 = 8;
+const HALF: u8 = 16;
 
 const NULL: u8 = 0;
 const UNCHANGED: u8 = 1;
@@ -63,6 +65,13 @@ impl RowChangeEncoder<'_> {
                 }
             }
         }
+    }
+
+    /// Appends the stored form of a deletion or an insertion that is a half of an update.
+    pub fn encode_half(&self, description: &Description, out: &mut Vec<u8>) {
+        let at = out.len();
+        self.encode(description, out);
+        out[at] += HALF;
     }
 }
 
@@ -131,7 +140,7 @@ impl Change {
 
 fn take_row_change(kind: u8, description: Arc<Description>, input: &mut Input<'_>) -> Result<RowChange> {
     let has_old = kind & HAS_OLD != 0;
-    let action = match kind & !HAS_OLD {
+    let action = match kind & !(HAS_OLD | HALF) {
         1 if !has_old => RowAction::Insert,
         2 => RowAction::Update,
         3 => RowAction::Delete,
@@ -145,7 +154,8 @@ fn take_row_change(kind: u8, description: Arc<Description>, input: &mut Input<'_
     let columns = &description.table.columns;
     let old = has_old.then(|| take_row(columns, false, input)).transpose()?;
     let new = (action != RowAction::Delete).then(|| take_row(columns, true, input)).transpose()?;
-    Ok(RowChange { action, description, old, new, filters })
+    let cause = if kind & HALF == 0 { action } else { RowAction::Update };
+    Ok(RowChange { action, cause, description, old, new, filters })
 }
 
 fn take_row(columns: &[ColumnDescription], is_whole: bool, input: &mut Input<'_>) -> Result<Vec<Value>> {

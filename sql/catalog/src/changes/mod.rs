@@ -53,6 +53,8 @@ pub enum RowAction {
 #[derive(Clone, Debug)]
 pub struct RowChange {
     pub action: RowAction,
+    /// The action that a publication must have to send it. It differs in the two halves of an update that has been split.
+    pub cause: RowAction,
     pub description: Arc<Description>,
     /// Under REPLICA IDENTITY FULL the whole old row. Otherwise its key, with NULL in the other columns, if the table has a replica
     /// identity and the row is deleted or the key changes.

@@ -61,11 +61,11 @@ impl Route {
     /// The action that a change is sent as, if any. An update that moves a row into or out of the filters becomes an insertion or
     /// a deletion.
     pub fn action(&self, change: &RowChange) -> Option<RowAction> {
-        if !self.actions.iter().any(|actions| change.action.is_in(*actions)) {
+        if !self.actions.iter().any(|actions| change.cause.is_in(*actions)) {
             return None;
         }
         let mut passes: Option<FilterResult> = None;
-        for (_, result) in self.filters.iter().filter(|(actions, _)| change.action.is_in(*actions)) {
+        for (_, result) in self.filters.iter().filter(|(actions, _)| change.cause.is_in(*actions)) {
             let Some(result) = result else { return Some(change.action) };
             let any = passes.get_or_insert_default();
             any.old |= change.filters[*result].old;

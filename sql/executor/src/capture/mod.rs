@@ -4,6 +4,7 @@
 //! published locks out the writers (`sql/ddl/src/replication/capture.rs`). So neither a cached plan nor an old snapshot misses a change.
 
 mod identity;
+pub(crate) mod order;
 mod rows;
 
 use std::sync::Arc;
@@ -143,9 +144,18 @@ impl TableCapture {
         if !self.wants(|actions| change.action.is_in(actions)) {
             return Ok(());
         }
-        let (xid, mut bytes) = (eval.session.new_row_version()?.writer, Vec::with_capacity(CHANGE_BYTES));
+        self.queue(&self.encoded(change), statement, eval)
+    }
+
+    fn encoded(&self, change: &RowChangeEncoder<'_>) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(CHANGE_BYTES);
         change.encode(&self.description, &mut bytes);
-        statement.capture(NewChange { database: self.database, xid, descriptions: &[&self.stored], bytes: &bytes })
+        bytes
+    }
+
+    fn queue(&self, bytes: &[u8], statement: &Statement, eval: &EvalContext) -> Result<()> {
+        let xid = eval.session.new_row_version()?.writer;
+        statement.capture(NewChange { database: self.database, xid, descriptions: &[&self.stored], bytes })
     }
 }
 

@@ -2,6 +2,7 @@
 //! values that it has not asked for, are read here before the write releases them.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::Statement;
@@ -11,13 +12,14 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 
 use super::TableCapture;
+use super::order::{ChangeOrder, HeldChanges, HeldUpdate};
 use crate::Context;
 use crate::row_writer::TargetRow;
 use crate::table::{TableAccess, Written};
 
 /// An update that is about to be written.
 pub(crate) struct PendingUpdate<'a> {
-    capture: &'a TableCapture,
+    capture: &'a Arc<TableCapture>,
     old: Cow<'a, [Datum]>,
     new: Cow<'a, [Datum]>,
     unchanged: Vec<usize>,
@@ -25,8 +27,8 @@ pub(crate) struct PendingUpdate<'a> {
 }
 
 /// All columns of a locked row.
-fn whole_row(access: &TableAccess, target: &TargetRow, cx: &Context) -> Result<Row> {
-    let stored = cx.statement().get_latest(access.tree(), &target.key)?;
+fn whole_row(access: &TableAccess, key: &[u8], cx: &Context) -> Result<Row> {
+    let stored = cx.statement().get_latest(access.tree(), key)?;
     let (stored, mut row) = (stored.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?, Row::new());
     access.codec().decode_all(&stored, cx.statement(), &mut row)?;
     Ok(row)
@@ -44,9 +46,27 @@ impl TableCapture {
         self.emit(&RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters }, statement, eval)
     }
 
+    /// [`TableCapture::insert`] in a statement that may hold its changes.
+    pub(crate) fn insert_in_order(
+        self: &Arc<Self>,
+        access: &Arc<TableAccess>,
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<()> {
+        match &mut *cx.change_order.borrow_mut() {
+            ChangeOrder::Held(held) => {
+                let (action, new) = (RowAction::Insert, Some(row));
+                let filters = self.filter(action, None, new, cx.eval())?;
+                let change = RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters };
+                held.insert(access, self, self.encoded(&change))
+            }
+            _ => self.insert(row, cx.statement(), cx.eval()),
+        }
+    }
+
     /// Captures a row that is about to be deleted.
     pub(crate) fn delete(&self, access: &TableAccess, target: &TargetRow, old: &[Datum], cx: &Context) -> Result<()> {
-        let whole = self.has_full_identity().then(|| whole_row(access, target, cx)).transpose()?;
+        let whole = self.has_full_identity().then(|| whole_row(access, &target.key, cx)).transpose()?;
         self.emit_deletion(whole.as_deref().unwrap_or(old), cx.statement(), cx.eval())
     }
 
@@ -59,17 +79,34 @@ impl TableCapture {
         self.emit(&change, statement, eval)
     }
 
-    /// Whether a row that [waits for a unique key](crate::row_writer::postponed) is captured as it is written: deleted now, and inserted
-    /// later. As an update it would take a key that a consumer still has for another row. A publication with only some of the actions
-    /// would lose or gain rows by that.
-    pub(crate) fn follows_postponed_rows(&self) -> bool {
-        let mut all = self.description.publications.iter().map(|by| by.actions);
-        all.all(|actions| actions.insert == actions.update && actions.update == actions.delete)
+    /// Whether consumers get its updates and can apply them, so that their order matters.
+    fn orders_updates(&self) -> bool {
+        (self.has_full_identity() || !self.identity.is_empty()) && self.wants(|actions| actions.update)
+    }
+
+    /// Whether the update of a postponed row has been split, so that [`TableCapture::second_half`] must follow when it is placed.
+    pub(crate) fn splits_at_once(&self, cx: &Context) -> bool {
+        self.orders_updates() && matches!(*cx.change_order.borrow(), ChangeOrder::AsWritten)
+    }
+
+    /// The stored form of a half of a split update, which has one of the two rows.
+    fn half(&self, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<Vec<u8>> {
+        let action = if old.is_some() { RowAction::Delete } else { RowAction::Insert };
+        let (filters, mut bytes) = (self.filter(RowAction::Update, old, new, cx.eval())?, Vec::new());
+        RowChangeEncoder { action, old, new, unchanged: &[], filters: &filters }
+            .encode_half(&self.description, &mut bytes);
+        Ok(bytes)
+    }
+
+    /// Captures the insertion that completes a split update. The row is read, because the statement may lack its long values.
+    pub(crate) fn second_half(&self, access: &TableAccess, key: &[u8], cx: &Context) -> Result<()> {
+        let row = whole_row(access, key, cx)?;
+        self.queue(&self.half(None, Some(&row[..]), cx)?, cx.statement(), cx.eval())
     }
 
     /// Reads what an update's change needs. `is_assigned` tells the columns whose long values are replaced.
     pub(crate) fn begin_update<'a>(
-        &'a self,
+        self: &'a Arc<Self>,
         access: &TableAccess,
         target: &TargetRow,
         (old, new): (&'a [Datum], &'a [Datum]),
@@ -80,7 +117,7 @@ impl TableCapture {
         let (long, is_full) = (&target.out_of_line, self.has_full_identity());
         let (mut old, mut new, mut unchanged) = (Cow::Borrowed(old), Cow::Borrowed(new), Vec::new());
         if is_full && !long.is_empty() {
-            old = Cow::Owned(whole_row(access, target, cx)?);
+            old = Cow::Owned(whole_row(access, &target.key, cx)?);
         }
         let read = |column: usize| access.codec().read_long_column(long, column, cx.statement());
         for (column, is_apart) in long.places() {
@@ -109,15 +146,31 @@ impl TableCapture {
 
 impl PendingUpdate<'_> {
     /// Captures the update, which has been written.
-    pub(crate) fn finish(self, written: &Written, cx: &Context) -> Result<()> {
+    pub(crate) fn finish(self, access: &Arc<TableAccess>, written: &Written, cx: &Context) -> Result<()> {
         let Self { capture, old, new, unchanged, filters } = self;
-        if written.unplaced.is_some() && capture.follows_postponed_rows() {
-            return capture.emit_deletion(&old, cx.statement(), cx.eval());
+        let (old, new, is_postponed) = (&old[..], &new[..], written.unplaced.is_some());
+        if is_postponed && capture.splits_at_once(cx) {
+            return capture.queue(&capture.half(Some(old), None, cx)?, cx.statement(), cx.eval());
         }
         let has_old =
             capture.has_full_identity() || capture.identity.iter().any(|key| !old[*key].is_identical(&new[*key]));
-        let (old, new) = (has_old.then_some(&old[..]), Some(&new[..]));
-        let change = RowChangeEncoder { action: RowAction::Update, old, new, unchanged: &unchanged, filters: &filters };
-        capture.emit(&change, cx.statement(), cx.eval())
+        let change = RowChangeEncoder {
+            action: RowAction::Update,
+            old: has_old.then_some(old),
+            new: Some(new),
+            unchanged: &unchanged,
+            filters: &filters,
+        };
+        let mut order = cx.change_order.borrow_mut();
+        if is_postponed && matches!(*order, ChangeOrder::Free) && capture.orders_updates() {
+            *order = ChangeOrder::Held(HeldChanges::new(cx));
+        }
+        match &mut *order {
+            ChangeOrder::Held(held) if capture.orders_updates() => {
+                let (whole, first_half) = (capture.encoded(&change), capture.half(Some(old), None, cx)?);
+                held.update(access, capture, HeldUpdate { old, new, key: written.key.clone(), whole, first_half }, cx)
+            }
+            _ => capture.emit(&change, cx.statement(), cx.eval()),
+        }
     }
 }

@@ -319,9 +319,9 @@ impl RowWriter {
         let written = member.writer.access.insert_moved(cx.write_context(), &values)?;
         let capture = member.writer.change_capture(cx)?;
         if let Some(capture) = &capture
-            && (written.unplaced.is_none() || !capture.follows_postponed_rows())
+            && written.unplaced.is_none()
         {
-            capture.insert(&values, cx.statement(), cx.eval())?;
+            capture.insert_in_order(&member.writer.access, &values, cx)?;
         }
         cx.note_updated((&member.writer.access, &capture), None, written, &values)?;
         member.writer.after_insert(&values, cx)?;

@@ -299,7 +299,7 @@ impl RowWriter {
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
         }
         if let Some(capture) = self.change_capture(cx)? {
-            capture.insert(row, cx.statement(), cx.eval())?;
+            capture.insert_in_order(&self.access, row, cx)?;
         }
         Ok(self.after_insert(row, cx)?)
     }
@@ -415,6 +415,13 @@ impl RowWriter {
         self.triggers.as_deref().filter(|triggers| triggers.precede_rows(event))
     }
 
+    /// Whether a trigger may run between the writes of two rows.
+    pub(crate) fn has_triggers_between_rows(&self) -> bool {
+        let events = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+        events.into_iter().any(|event| self.triggers_before(event).is_some())
+            || self.members().is_some_and(Members::have_triggers)
+    }
+
     /// Runs the triggers before an update. False if one of them skips the row.
     #[inline]
     fn before_update(&self, target: &TargetRow, old: &[Datum], new: &mut [Datum], cx: &Context) -> Result<bool> {
@@ -458,7 +465,7 @@ impl RowWriter {
             changes,
         )?;
         if let Some(pending) = pending {
-            pending.finish(&written, cx)?;
+            pending.finish(&self.access, &written, cx)?;
         }
         cx.note_updated((&self.access, &capture), Some(&target.key), written, new)?;
         self.record_keys(Some(old), new, cx)?;

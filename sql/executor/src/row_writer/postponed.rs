@@ -18,7 +18,8 @@ use crate::table::{TableAccess, Written};
 /// The rows of one UPDATE or MERGE that are not in their tables yet.
 pub(crate) struct PostponedRows {
     tables: Vec<(Arc<TableAccess>, Capture)>,
-    /// The table's place in `tables`, the interim key or NULL, the new key, the stored row, and the columns.
+    /// The table's place in `tables`, whether the row comes from another table, the interim key or NULL, the new key, the
+    /// stored row, and the columns.
     rows: RowBuffer,
 }
 
@@ -28,16 +29,23 @@ impl PostponedRows {
         let (mut position, mut row) = (RowPosition::default(), Row::new());
         while position.next(&self.rows, &mut row)? {
             cx.poll()?;
-            let [Datum::Int8(table), interim, Datum::Bytea(key), Datum::Bytea(stored), columns @ ..] = &row[..] else {
+            let [
+                Datum::Int8(table),
+                Datum::Bool(is_new),
+                interim,
+                Datum::Bytea(key),
+                Datum::Bytea(stored),
+                columns @ ..,
+            ] = &row[..]
+            else {
                 return Err(SqlError::internal("a postponed row is malformed"));
             };
             let (access, capture) = &self.tables[*table as usize];
             access.place(cx.write_context(), key, stored.clone(), columns)?;
-            if let Some(capture) = capture.as_ref().filter(|capture| capture.follows_postponed_rows()) {
-                // The statement may not have read its long values.
-                let mut whole = Row::new();
-                access.codec().decode_all(stored, cx.statement(), &mut whole)?;
-                capture.insert(&whole, cx.statement(), cx.eval())?;
+            match capture {
+                Some(capture) if *is_new => capture.insert_in_order(access, columns, cx)?,
+                Some(capture) if capture.splits_at_once(cx) => capture.second_half(access, key, cx)?,
+                _ => {}
             }
             if let Datum::Bytea(interim) = interim {
                 cx.statement().note_move(access.tree(), interim, key);
@@ -86,7 +94,13 @@ impl Context {
             postponed.tables.push((Arc::clone(access), capture.clone()));
             postponed.tables.len() - 1
         });
-        let head = [Datum::Int8(table as i64), interim, Datum::Bytea(key), Datum::Bytea(stored)];
+        let head = [
+            Datum::Int8(table as i64),
+            Datum::Bool(old_key.is_none()),
+            interim,
+            Datum::Bytea(key),
+            Datum::Bytea(stored),
+        ];
         postponed.rows.push(head.into_iter().chain(row.iter().cloned()).collect())?;
         self.postponed.set(Some(postponed));
         Ok(())

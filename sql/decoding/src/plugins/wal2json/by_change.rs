@@ -57,7 +57,7 @@ impl ByChange {
 
     fn row(&self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
         let (table, action, eval) = (&change.description.table, action_name(change.action), context.eval);
-        if !self.0.shows(action, table) {
+        if !self.0.shows(action_name(change.cause), table) {
             return Ok(());
         }
         let action = action.to_ascii_uppercase();

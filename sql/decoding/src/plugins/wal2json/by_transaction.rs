@@ -37,7 +37,7 @@ impl ByTransaction {
 
     fn row(&mut self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
         let (table, action) = (&change.description.table, action_name(change.action));
-        if !self.options.shows(action, table) {
+        if !self.options.shows(action_name(change.cause), table) {
             return Ok(());
         }
         if lacks_identity(change) {

@@ -116,13 +116,14 @@ impl<C: Command> Operator for Modify<C> {
             writer.require_identity(|action| command.may(action), cx)?;
             writer.begin_statement(cx)?;
             let input = &mut *self.input;
-            cx.with_postponed_rows(|| match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
+            let write = || match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
                 None => command.run(input, writer, &mut changes, cx),
                 Some(forecast) => {
                     let mut input = InputAhead { input, ahead: LookAheadBuffer::new(false), writer, forecast };
                     command.run(&mut input, writer, &mut changes, cx)
                 }
-            })?;
+            };
+            cx.with_ordered_changes(|| writer.has_triggers_between_rows(), || cx.with_postponed_rows(write))?;
             writer.end_statement(cx)?;
             self.complete = true;
         }

@@ -1,0 +1,201 @@
+//! The order of the changes of a statement with [postponed rows](crate::row_writer::postponed).
+//!
+//! A consumer applies one change at a time, so a unique key must be given up before another row takes it. From the first postponed row
+//! on, changes that take a key are therefore held, and sorted when the statement has written all rows. An update that cannot be ordered
+//! is *split* into a deletion and a later insertion: if keys are swapped, if other statements may write in between, or if the order
+//! would exceed `work_mem`.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::Datum;
+use bytes::Bytes;
+
+use super::TableCapture;
+use crate::Context;
+use crate::entry_sorter::EntrySorter;
+use crate::spill::{RowBuffer, RowCursor};
+use crate::table::{Entry, TableAccess};
+
+/// The memory of the sort for each changed key.
+const BYTES_PER_KEY: usize = 4 * size_of::<u32>();
+
+/// The treatment of a statement's changes.
+#[derive(Default)]
+pub(crate) enum ChangeOrder {
+    /// They are captured at once, and the updates of postponed rows are split.
+    #[default]
+    AsWritten,
+    /// They are captured at once until a row is postponed.
+    Free,
+    Held(Box<HeldChanges>),
+}
+
+/// An update with its stored forms.
+pub(super) struct HeldUpdate<'a> {
+    pub old: &'a [Datum],
+    pub new: &'a [Datum],
+    /// The key of the new row in its table.
+    pub key: Bytes,
+    pub whole: Vec<u8>,
+    pub first_half: Vec<u8>,
+}
+
+/// The changes that wait for the end of their statement.
+pub(crate) struct HeldChanges {
+    tables: Vec<(Arc<TableAccess>, Arc<TableCapture>)>,
+    /// The table's place in `tables`, the change, its first half, and the key of the new row.
+    updates: RowBuffer,
+    /// The table's place, and the change. They free no key, so they come last.
+    insertions: RowBuffer,
+    /// The unique keys that updates give up or take, each with 0 or 1 for that, and the update's number.
+    keys: EntrySorter,
+    changed_keys: usize,
+}
+
+fn malformed() -> SqlError {
+    SqlError::internal("a held change is malformed")
+}
+
+/// A row's key for the primary key and each unique index, after the number of its tree. `None` where other rows may share it.
+fn unique_keys(access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Vec<Option<Vec<u8>>>> {
+    let mut key = access.tree().0.0.to_be_bytes().to_vec();
+    let mut keys = vec![access.primary_key(row, &mut key)?.then_some(key)];
+    for index in access.indexes().iter().filter(|index| index.index().unique) {
+        let mut key = index.tree().0.0.to_be_bytes().to_vec();
+        keys.push((index.entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive).then_some(key));
+    }
+    Ok(keys)
+}
+
+/// The pairs of an update that gives up a key and the one that takes it, sorted.
+fn handovers(keys: EntrySorter, cx: &Context) -> Result<Vec<(u32, u32)>> {
+    let (mut pairs, mut last_key, mut last_number) = (Vec::new(), Vec::<u8>::new(), 0);
+    keys.finish(|key, value| {
+        let (takes, number) = value.split_first().ok_or_else(malformed)?;
+        let number = u32::from_le_bytes(number.try_into().map_err(|_| malformed())?);
+        if key == last_key.as_slice() {
+            pairs.push(if *takes == 1 { (last_number, number) } else { (number, last_number) });
+        }
+        key.clone_into(&mut last_key);
+        last_number = number;
+        cx.poll()
+    })?;
+    pairs.sort_unstable();
+    Ok(pairs)
+}
+
+/// A topological sort: calls `emit` with each update whose keys are free. Returns for each update the keys that it still awaits.
+fn in_order(count: usize, handovers: &[(u32, u32)], mut emit: impl FnMut(usize) -> Result<()>) -> Result<Vec<u32>> {
+    let mut awaited = vec![0_u32; count];
+    handovers.iter().for_each(|(_, taker)| awaited[*taker as usize] += 1);
+    let mut ready: Vec<u32> = (0..count as u32).rev().filter(|number| awaited[*number as usize] == 0).collect();
+    while let Some(number) = ready.pop() {
+        emit(number as usize)?;
+        let first = handovers.partition_point(|(giver, _)| *giver < number);
+        for (_, taker) in handovers[first..].iter().take_while(|(giver, _)| *giver == number) {
+            awaited[*taker as usize] -= 1;
+            ready.extend((awaited[*taker as usize] == 0).then_some(*taker));
+        }
+    }
+    Ok(awaited)
+}
+
+impl HeldChanges {
+    #[cold]
+    pub(super) fn new(cx: &Context) -> Box<Self> {
+        let (updates, insertions) = (RowBuffer::of(cx), RowBuffer::of(cx));
+        let keys = EntrySorter::within(cx.work_memory(), cx.spill_space());
+        Box::new(Self { tables: Vec::new(), updates, insertions, keys, changed_keys: 0 })
+    }
+
+    fn place_of(&mut self, access: &Arc<TableAccess>, capture: &Arc<TableCapture>) -> Datum {
+        let place = self.tables.iter().rposition(|(known, _)| Arc::ptr_eq(known, access)).unwrap_or_else(|| {
+            self.tables.push((Arc::clone(access), Arc::clone(capture)));
+            self.tables.len() - 1
+        });
+        Datum::Int8(place as i64)
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        access: &Arc<TableAccess>,
+        capture: &Arc<TableCapture>,
+        change: Vec<u8>,
+    ) -> Result<()> {
+        let table = self.place_of(access, capture);
+        self.insertions.push(vec![table, Datum::Bytea(change.into())])
+    }
+
+    pub(super) fn update(
+        &mut self,
+        access: &Arc<TableAccess>,
+        capture: &Arc<TableCapture>,
+        update: HeldUpdate<'_>,
+        cx: &Context,
+    ) -> Result<()> {
+        let HeldUpdate { old, new, key, whole, first_half } = update;
+        let (old, new) = (unique_keys(access, old, cx)?, unique_keys(access, new, cx)?);
+        if old == new {
+            return capture.queue(&whole, cx.statement(), cx.eval());
+        }
+        // A transaction cannot capture 2^32 changes.
+        let [a, b, c, d] = (self.updates.len() as u32).to_le_bytes();
+        for (old, new) in old.iter().zip(&new).filter(|(old, new)| old != new) {
+            self.changed_keys += 1;
+            old.as_ref().map_or(Ok(()), |key| self.keys.push(key, &[0, a, b, c, d]))?;
+            new.as_ref().map_or(Ok(()), |key| self.keys.push(key, &[1, a, b, c, d]))?;
+        }
+        let table = self.place_of(access, capture);
+        self.updates.push(vec![table, Datum::Bytea(whole.into()), Datum::Bytea(first_half.into()), Datum::Bytea(key)])
+    }
+
+    /// Captures the changes. All their rows must be in their tables.
+    #[cold]
+    fn release(self, cx: &Context) -> Result<()> {
+        let Self { tables, updates, insertions, keys, changed_keys } = self;
+        let read = |row: &[Datum], column: usize| match (&row[0], &row[column]) {
+            (Datum::Int8(table), Datum::Bytea(bytes)) => cx.poll().map(|()| (*table as usize, bytes.clone())),
+            _ => Err(malformed()),
+        };
+        let queue = |row: &[Datum], column: usize| -> Result<()> {
+            let (table, change) = read(row, column)?;
+            tables[table].1.queue(&change, cx.statement(), cx.eval())
+        };
+        let (mut cursor, mut memory, mut awaited) = (RowCursor::default(), cx.work_memory(), Vec::new());
+        if memory.try_grow(changed_keys * BYTES_PER_KEY) {
+            let emit = |number| queue(updates.row(number, &mut cursor)?, 1);
+            awaited = in_order(updates.len(), &handovers(keys, cx)?, emit)?;
+        }
+        let split = (0..updates.len()).filter(|number| awaited.get(*number) != Some(&0));
+        split.clone().try_for_each(|number| queue(updates.row(number, &mut cursor)?, 2))?;
+        for number in split {
+            let (table, key) = read(updates.row(number, &mut cursor)?, 3)?;
+            let (access, capture) = &tables[table];
+            capture.second_half(access, &key, cx)?;
+        }
+        let mut cursor = RowCursor::default();
+        (0..insertions.len()).try_for_each(|number| queue(insertions.row(number, &mut cursor)?, 1))
+    }
+}
+
+impl Context {
+    /// Runs `write`, which writes and places the rows of one statement. `has_triggers` tells whether triggers run between them.
+    #[inline]
+    pub(crate) fn with_ordered_changes(
+        &self,
+        has_triggers: impl FnOnce() -> bool,
+        write: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let may_hold = self.exec().catalog.captures_changes()
+            && !(self.calls_volatile_routine || self.has_several_writers || has_triggers());
+        if may_hold {
+            self.change_order.replace(ChangeOrder::Free);
+        }
+        let outcome = write();
+        match self.change_order.take() {
+            ChangeOrder::Held(held) if outcome.is_ok() => held.release(self),
+            _ => outcome,
+        }
+    }
+}
