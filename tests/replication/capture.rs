@@ -206,6 +206,19 @@ fn updates_are_split_if_their_order_exceeds_work_mem() {
 }
 
 #[test]
+fn unlogged_tables_are_not_published() {
+    Bed::new("CREATE UNLOGGED TABLE t (id serial UNIQUE); CREATE PUBLICATION p FOR ALL TABLES").check(&[
+        ("INSERT INTO t VALUES (1); DELETE FROM t; CREATE UNLOGGED TABLE u AS SELECT 1 AS id", ""),
+        ("CREATE TABLE marked AS SELECT count(*) FROM pg_class WHERE relpersistence = 'u'", "Insert marked (4)"),
+        ("CREATE PUBLICATION q FOR TABLE t", "22023"),
+        ("CREATE TABLE child (id int REFERENCES t (id))", "42P16"),
+        ("ALTER TABLE u ADD FOREIGN KEY (id) REFERENCES t (id) NOT VALID; ALTER TABLE u SET LOGGED", "42P16"),
+        ("ALTER TABLE t SET LOGGED; INSERT INTO t VALUES (2)", "Insert t (2)"),
+        ("ALTER TABLE t SET UNLOGGED; TRUNCATE t", ""),
+    ]);
+}
+
+#[test]
 fn long_values_follow_the_identity_and_the_filter() {
     let bed = Bed::new(
         "CREATE TABLE t (id int PRIMARY KEY, a text, b text); CREATE PUBLICATION p FOR TABLE t WHERE (id > 0)",

@@ -375,9 +375,9 @@ CREATE TABLE t6b (a int UNIQUE DEFERRABLE);
 = Temporary tables
 CREATE TEMP TABLE t7 (a int);
 
-~ UNLOGGED: every table and sequence is logged
+~ UNLOGGED: every table and sequence is logged, though such a table is not published
 CREATE UNLOGGED TABLE not_logged (a int);
-ALTER TABLE t1 SET UNLOGGED;
+ALTER TABLE not_logged SET LOGGED;
 CREATE UNLOGGED SEQUENCE unlogged;
 
 = Partitioned tables

@@ -38,6 +38,9 @@ pub struct TableMarks {
     pub replica_identity: ReplicaIdentity,
     /// CLUSTER ON.
     pub clustered: Option<Oid>,
+    /// UNLOGGED. The rows are logged all the same, but their changes are not captured.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unlogged: bool,
     /// The names of NOT ENFORCED constraints, of which nothing else is kept.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unenforced: Vec<String>,

@@ -88,7 +88,7 @@ impl<'a> Published<'a> {
 impl Table {
     /// Whether a publication can cover it.
     pub fn is_publishable(&self) -> bool {
-        self.materialized.is_none() && !is_temporary_oid(self.oid)
+        self.materialized.is_none() && !is_temporary_oid(self.oid) && !self.newest().marks.is_unlogged
     }
 
     /// The OID and the columns of the index that is its replica identity. `None` under FULL and NOTHING, and if the index is missing.

@@ -135,9 +135,13 @@ fn access_method(index: &TableIndex) -> Oid {
     }
 }
 
-/// `relpersistence`: temporary relations are those in temporary schemas.
-fn persistence(context: &SystemContext<'_>, schema: Oid) -> &'static str {
-    if context.catalog.is_temporary(schema) { "t" } else { "p" }
+/// `relpersistence`: temporary relations are those in temporary schemas. Indexes and sequences follow their table.
+fn persistence(context: &SystemContext<'_>, schema: Oid, table: Option<&std::sync::Arc<Table>>) -> &'static str {
+    match table {
+        _ if context.catalog.is_temporary(schema) => "t",
+        Some(table) if table.marks.is_unlogged => "u",
+        _ => "p",
+    }
 }
 
 /// Every index of a table, the primary key's first.
@@ -163,7 +167,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relispartition: table.is_partition(), relpartbound: bound.transpose()?, relpages: pages as i32,
             reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
             relhasindex: table.primary_key.is_some() || !table.indexes.is_empty(),
-            relpersistence: persistence(context, table.schema),
+            relpersistence: persistence(context, table.schema, Some(table)),
             relkind: if materialized.is_some() { "m" } else if partitioned { "p" } else { "r" }, relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
@@ -177,7 +181,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 relam: access_method(&index), relfilenode: if partitioned { 0 } else { index.oid() }, relpages: 1i32,
                 relhassubclass: partitioned && has_children, relispartition: table.attached_to(index.oid()).is_some(),
                 reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
-                relpersistence: persistence(context, table.schema), relkind: if partitioned { "I" } else { "i" },
+                relpersistence: persistence(context, table.schema, Some(table)), relkind: if partitioned { "I" } else { "i" },
                 relnatts: (index.columns().len() + index.included().len()) as i16, relispopulated: true, relreplident: "n",
                 reloptions: text_array_or_null(options));
         }
@@ -186,16 +190,17 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let acl = catalog.acl(&Relation::View(view.clone()));
         row!(rows,
             oid: view.oid, relname: &view.name, relnamespace: view.schema, reltype: row_type_oid(view.oid),
-            relowner: view.owner, reltuples: -1.0f32, relpersistence: persistence(context, view.schema), relkind: "v", relnatts: view.columns.len() as i16,
+            relowner: view.owner, reltuples: -1.0f32, relpersistence: persistence(context, view.schema, None), relkind: "v", relnatts: view.columns.len() as i16,
             relhasrules: true, relhastriggers: !view.triggers.is_empty(), relispopulated: true, relreplident: "n", relacl: acl_items(acl),
             reloptions: text_array_or_null(&view.options));
     }
     for sequence in context.sequences() {
         let acl = catalog.acl(&Relation::Sequence(sequence.clone()));
+        let table = sequence.owned_by.and_then(|(table, _)| catalog.table(table));
         row!(rows,
             oid: sequence.oid, relname: &sequence.name, relnamespace: sequence.schema, relowner: sequence.owner,
             relfilenode: sequence.oid, relpages: 1i32, reltuples: 1.0f32,
-            relpersistence: persistence(context, sequence.schema), relkind: "S",
+            relpersistence: persistence(context, sequence.schema, table), relkind: "S",
             relnatts: 3i16, relispopulated: true, relreplident: "n", relacl: acl_items(acl));
     }
     for (found, composite) in composites(context) {

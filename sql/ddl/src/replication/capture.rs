@@ -103,7 +103,7 @@ impl DdlTransaction<'_> {
     /// Precedes the write of a table's descriptor. If the table is new in its schema, it waits for publications that are being
     /// changed, and makes later changes wait.
     pub fn announce_table(&self, table: &Table) -> Result<()> {
-        let known = self.catalog.table(table.oid);
+        let known = self.catalog.table(table.oid).filter(|known| known.is_publishable());
         if !table.is_publishable() || self.is_on_replica() || known.is_some_and(|known| known.schema == table.schema) {
             return Ok(());
         }

@@ -196,6 +196,7 @@ fn publishable(found: &Relation) -> Result<Arc<Table>> {
     let kinds = match found {
         Relation::Table(table) if table.is_publishable() => return Ok(table.clone()),
         Relation::Table(table) if table.materialized.is_some() => "materialized views",
+        Relation::Table(table) if table.marks.is_unlogged => "unlogged tables",
         Relation::Table(_) => "temporary tables",
         Relation::System(view) if view.is_table() => "system tables",
         Relation::System(_) | Relation::View(_) => "views",

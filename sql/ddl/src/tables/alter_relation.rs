@@ -207,7 +207,7 @@ pub(crate) fn set_options(
     }
 }
 
-/// SET LOGGED and SET UNLOGGED. Every relation is logged, and stays so.
+/// SET LOGGED and SET UNLOGGED. Every relation stays logged, but an unlogged table is not replicated.
 pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedName, unlogged: bool) -> Result<()> {
     let found = locked(work, name)?;
     if !matches!(found, Relation::Sequence(_)) {
@@ -223,8 +223,33 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_detail("Unlogged relations cannot be replicated."));
     }
+    if let Relation::Table(old) = &found
+        && !old.is_partitioned()
+        && old.marks.is_unlogged != unlogged
+    {
+        let mut table = Table::clone(old);
+        table.marks.is_unlogged = unlogged;
+        require_logged_parents(work, &table)?;
+        work.put_table(table)?;
+    }
     if unlogged {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" stays logged"));
     }
     Ok(())
+}
+
+/// 42P16 if a foreign key would lead from a logged table to an unlogged one, once `table` has its new mark.
+fn require_logged_parents(work: &DdlTransaction<'_>, table: &Table) -> Result<()> {
+    let (others, own, opposite): (Vec<&Arc<Table>>, _, _) = if table.marks.is_unlogged {
+        (work.catalog.references_to(table.oid).into_iter().map(|(child, _)| child).collect(), "unlogged", "logged")
+    } else {
+        (table.foreign_keys.iter().filter_map(|key| work.catalog.table(key.parent)).collect(), "logged", "unlogged")
+    };
+    let conflict =
+        others.iter().find(|other| other.oid != table.oid && other.marks.is_unlogged != table.marks.is_unlogged);
+    let Some(other) = conflict else { return Ok(()) };
+    let (name, other) = (&table.name, &other.name);
+    let message =
+        format!("could not change table \"{name}\" to {own} because it references {opposite} table \"{other}\"");
+    Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
 }

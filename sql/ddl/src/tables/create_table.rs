@@ -38,6 +38,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     let oid = work.allocate_oid_in(schema)?;
     let mut table = Table::new(oid, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.role;
+    table.marks.is_unlogged = statement.persistence == Persistence::Unlogged && statement.partition_by.is_none();
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
     let mut constraints = work.inherit_columns(&mut table, statement)?;

@@ -7,7 +7,7 @@ use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_catalog::{Column, Oid, Table};
 use alluvium_planner::plan::Plan;
 use alluvium_planner::{PlanContext, PlannedStatement};
-use alluvium_syntax::ast::{CreateTableAs, Dml, Query, RowSource};
+use alluvium_syntax::ast::{CreateTableAs, Dml, Persistence, Query, RowSource};
 use alluvium_types::{DataType, Row};
 
 use super::create_table::add_column;
@@ -41,6 +41,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     let plan = work.snapshot_plan(query, work.context.role)?;
     let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.role;
+    table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
     check_column_count(statement, plan.columns.len())?;

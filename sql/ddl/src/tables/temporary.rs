@@ -201,11 +201,14 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Foreign keys may not lead from lasting tables to temporary ones, nor back.
+    /// Foreign keys may not lead from lasting tables to temporary ones, nor back, nor from logged tables to unlogged ones.
     pub fn require_same_persistence(&self, table: &Table, parent: &Arc<Table>) -> Result<()> {
+        let is_less_durable = parent.marks.is_unlogged && !table.marks.is_unlogged && !table.is_partitioned();
         match (self.is_temporary(table.schema), self.is_temporary(parent.schema)) {
             (true, false) => Err(invalid("constraints on temporary tables may reference only temporary tables")),
-            (false, true) => Err(invalid("constraints on permanent tables may reference only permanent tables")),
+            (false, is_temporary) if is_temporary || is_less_durable => {
+                Err(invalid("constraints on permanent tables may reference only permanent tables"))
+            }
             _ => Ok(()),
         }
     }
