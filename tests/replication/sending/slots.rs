@@ -18,6 +18,10 @@ fn functions_read_and_move_a_slot_that_survives_a_kill() {
     run(program.address, SETUP);
     let ends =
         [1, 2, 3].map(|id| run(program.address, &format!("INSERT INTO t VALUES ({id}); SELECT pg_current_wal_lsn()")));
+    let packed = "pg_logical_slot_peek_changes('s', NULL, upto_nchanges => 1, VARIADIC options => '{include-xids,0}')";
+    assert_eq!(run(program.address, &format!("SELECT data FROM {packed} LIMIT 1")), "BEGIN");
+    let listed = "SELECT count(*) FROM pg_proc WHERE proname ~ '^pg_logical_slot' AND provariadic = 'text'::regtype";
+    assert_eq!(run(program.address, listed), "4");
     let get = "SELECT data FROM pg_logical_slot_get_changes('s', NULL, 1, 'include-xids', '0')";
     assert_eq!(run(program.address, get), "BEGIN\ntable public.t: INSERT: id[integer]:1\nCOMMIT");
     let mut consumer = Consumer::connect(program.address);

@@ -12,6 +12,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::extensions::extension_of_routine;
 use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oid, operator_oids};
 use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
+use alluvium_types::functions::system::replication::takes_variadic_array;
 use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, Datum, TYPES};
@@ -180,7 +181,10 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
             [(_, data_type)] => (data_type.oid(), &[][..]),
             columns => (DataType::RECORD.oid(), columns),
         };
-        all.push(Routine { set: true, columns, ..Routine::new(oid, function.name, type_oids(function.args), result) });
+        let routine = Routine::new(oid, function.name, type_oids(function.args), result);
+        let variadic = takes_variadic_array(function.name, function.args.len());
+        let volatility = if function.is_volatile() { Volatility::Volatile } else { routine.volatility };
+        all.push(Routine { set: true, columns, variadic, volatility, ..routine });
     }
     for (function, found) in operators() {
         let routine =
@@ -258,12 +262,14 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             Volatility::Volatile => "v",
         };
         let last = routine.args.last().filter(|_| routine.variadic).copied().unwrap_or(0);
+        let last = DataType::from_oid(last).and_then(|array| array.element()).map_or(last, |element| element.oid());
         // With output columns the modes and names of all arguments are listed.
         let (mut types, mut modes, mut names) = (Datum::Null, Datum::Null, Datum::Null);
         if !routine.columns.is_empty() {
             let outputs = routine.columns.iter().map(|(_, data_type)| data_type.oid());
             types = oid_array(routine.args.iter().copied().chain(outputs));
-            modes = char_array(routine.args.iter().map(|_| "i").chain(routine.columns.iter().map(|_| "o")));
+            let mode = |number: usize| if routine.variadic && number == routine.args.len() { "v" } else { "i" };
+            modes = char_array((1..=routine.args.len()).map(mode).chain(routine.columns.iter().map(|_| "o")));
             names = text_array(routine.args.iter().map(|_| "").chain(routine.columns.iter().map(|(name, _)| *name)));
         }
         row!(rows,

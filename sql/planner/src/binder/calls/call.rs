@@ -5,6 +5,7 @@ use alluvium_syntax::ast::{self, Expr, OrderBy};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::extensions::extension_of_function;
 use alluvium_types::functions::framework::variadic::{spread_function, variadic_function};
+use alluvium_types::functions::system::replication::takes_variadic_array;
 use alluvium_types::functions::{FunctionKind, Intrinsic, Overloads};
 use alluvium_types::{BaseType, Category, DataType};
 
@@ -69,7 +70,7 @@ impl Binder<'_> {
                 }
             }
         }
-        if function.variadic && function.over.is_none() {
+        if function.variadic && function.over.is_none() && !takes_variadic_array(name, function.args.len()) {
             return self.variadic_call(function, scope).map_err(|error| place(self, error));
         }
         if function.within_group
@@ -142,7 +143,7 @@ impl Binder<'_> {
                 format!("function {} does not exist", name.dotted()),
             ));
         }
-        if function.variadic {
+        if function.variadic && !takes_variadic_array(&name.name, function.args.len()) {
             return Err(SqlError::unsupported("VARIADIC in a call in FROM or of a window function"));
         }
         let mut args = super::named_args::positional(&name.name, &function.args)?;

@@ -19,6 +19,7 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("jsonb_path", &["target", "path", "vars", "silent"], false),
     ("parse_ident", &["str", "strict"], false),
     ("pg_create_logical_replication_slot", &["slot_name", "plugin", "temporary", "twophase"], false),
+    ("pg_logical_slot", &["slot_name", "upto_lsn", "upto_nchanges", "options"], false),
     ("pg_replication_slot_advance", &["slot_name", "upto_lsn"], false),
     ("random", &["min", "max"], false),
     ("random_normal", &["mean", "stddev"], false),
@@ -49,7 +50,8 @@ pub(crate) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec
     if args[first_named..].iter().any(|arg| arg.name.is_none()) {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "positional argument cannot follow named argument"));
     }
-    let family = if function.starts_with("jsonb_path_") { "jsonb_path" } else { function };
+    let family =
+        ["jsonb_path", "pg_logical_slot"].into_iter().find(|family| function.starts_with(*family)).unwrap_or(function);
     let Some((_, names, zero)) = SIGNATURES.iter().find(|(name, ..)| *name == family) else {
         return Err(SqlError::unsupported(format!("function {function} with named arguments")));
     };

@@ -41,6 +41,11 @@ impl Sink for ChangeRows<'_> {
 }
 
 fn plugin_options(words: &[Datum]) -> Result<Vec<PluginOption>> {
+    let words = match words {
+        [Datum::Array(array)] => &array.elements[..],
+        [Datum::Null] => return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "options array must not be null")),
+        words => words,
+    };
     let problem = match words.as_chunks::<2>() {
         _ if words.iter().any(Datum::is_null) => "array must not contain nulls",
         (pairs, []) => {

@@ -3,8 +3,8 @@
 use alluvium_base::error::SqlError;
 
 use self::ReplicationFunction as F;
-use crate::DataType as T;
 use crate::functions::TableFunction;
+use crate::{BaseType, DataType as T};
 
 /// A function with a row type that the session answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ const CREATED: &[(&str, T)] = &[("slot_name", T::NAME), ("lsn", T::PG_LSN)];
 const ADVANCED: &[(&str, T)] = &[("slot_name", T::NAME), ("end_lsn", T::PG_LSN)];
 /// The last one is variadic.
 const READING: &[T] = &[T::NAME, T::PG_LSN, T::INT4, T::TEXT];
+/// The same for a call with `VARIADIC array`. `pg_proc` shows this form.
+const PACKED: &[T] = &[T::NAME, T::PG_LSN, T::INT4, T::array_of(BaseType::Text)];
 const TEXTUAL: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::TEXT)];
 const BINARY: &[(&str, T)] = &[("lsn", T::PG_LSN), ("xid", T::XID), ("data", T::BYTEA)];
 const SYSTEM: &[(&str, T)] = &[
@@ -85,12 +87,22 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
     answered!("pg_logical_slot_peek_changes", READING, TEXTUAL, F::Changes { consumes: false, is_binary: false }),
     answered!("pg_logical_slot_get_binary_changes", READING, BINARY, F::Changes { consumes: true, is_binary: true }),
     answered!("pg_logical_slot_peek_binary_changes", READING, BINARY, F::Changes { consumes: false, is_binary: true }),
+    answered!("pg_logical_slot_get_changes", PACKED, TEXTUAL, F::Changes { consumes: true, is_binary: false }),
+    answered!("pg_logical_slot_peek_changes", PACKED, TEXTUAL, F::Changes { consumes: false, is_binary: false }),
+    answered!("pg_logical_slot_get_binary_changes", PACKED, BINARY, F::Changes { consumes: true, is_binary: true }),
+    answered!("pg_logical_slot_peek_binary_changes", PACKED, BINARY, F::Changes { consumes: false, is_binary: true }),
     answered!("pg_control_system", &[], SYSTEM, F::ControlSystem),
     answered!("pg_control_checkpoint", &[], CHECKPOINT_COLUMNS, F::ControlCheckpoint),
 ];
 
+/// Whether a set-returning function of this name has so many arguments, of which the last is a VARIADIC array.
+pub fn takes_variadic_array(name: &str, arguments: usize) -> bool {
+    arguments == PACKED.len() && TABLE_FUNCTIONS.iter().any(|function| function.name == name && function.args == PACKED)
+}
+
 impl TableFunction {
-    pub(crate) fn is_volatile(&self) -> bool {
+    /// Whether a call may change something.
+    pub fn is_volatile(&self) -> bool {
         TABLE_FUNCTIONS.iter().any(|function| function.name == self.name)
     }
 
