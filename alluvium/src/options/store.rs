@@ -1,10 +1,10 @@
 //! Object store options, and the check of the store at startup.
 
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use alluvium_storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
+use alluvium_storage::object::{Bucket, ObjectStore, S3Credentials, S3Options, create_bucket, is_bucket_url};
 use clap::Args;
 
 use crate::process::shell;
@@ -15,8 +15,8 @@ const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
 /// Where the object store is.
 #[derive(Args)]
 pub struct StoreArguments {
-    /// Object store: file:///directory or s3://bucket/prefix. S3 settings without an option come from the AWS_* environment
-    /// variables.
+    /// Object store: file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Settings without an
+    /// option come from the AWS_*, GOOGLE_* or AZURE_* environment variables.
     #[arg(long, env = "ALLUVIUM_STORE")]
     pub store: String,
 
@@ -24,10 +24,10 @@ pub struct StoreArguments {
     pub s3: S3Arguments,
 }
 
-/// How a store on S3 is reached.
+/// How a bucket is reached.
 #[derive(Args, Clone)]
 pub struct S3Arguments {
-    /// Endpoint of an S3 store other than Amazon's: https://host:port, or http://host:port within a trusted network.
+    /// Endpoint of a store other than the provider's: https://host:port, or http://host:port within a trusted network.
     #[arg(long, env = "ALLUVIUM_STORE_ENDPOINT", global = true)]
     pub store_endpoint: Option<String>,
 
@@ -35,13 +35,14 @@ pub struct S3Arguments {
     #[arg(long, env = "ALLUVIUM_STORE_REGION", global = true)]
     pub store_region: Option<String>,
 
-    /// File with S3 credentials, in the format of the AWS shared credentials file. AWS_PROFILE selects the profile.
+    /// File with credentials. For s3://, an AWS shared credentials file, whose profile AWS_PROFILE selects. For gs://, the JSON key
+    /// of a service account. For az://, a connection string with the account's name and key.
     #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS", global = true)]
     pub store_credentials: Option<PathBuf>,
 }
 
 impl StoreArguments {
-    /// Opens the store. One on S3 is refused unless it honours conditional PUT.
+    /// Opens the store. A bucket is refused unless it honours conditional PUT.
     pub async fn open(&self) -> Result<ObjectStore, String> {
         self.s3.open_checked(&self.store).await
     }
@@ -50,24 +51,30 @@ impl StoreArguments {
 /// Below which conditional PUT is to be tried out, for a store where that must be done.
 pub fn probe_key(url: &str) -> Option<String> {
     #[expect(clippy::disallowed_methods, reason = "a key that nobody else uses")]
-    url.starts_with("s3://").then(|| format!("probe/{:032x}", rand::random::<u128>()))
+    is_bucket_url(url).then(|| format!("probe/{:032x}", rand::random::<u128>()))
 }
 
 impl S3Arguments {
     /// Opens a store without asking it anything.
     pub fn open(&self, url: &str) -> Result<ObjectStore, String> {
+        let cannot_open = |error| format!("cannot open the object store: {error}");
+        if !url.starts_with("s3://") {
+            return match is_bucket_url(url) {
+                true => self.bucket(url)?.open(shell::retry_policy()).map_err(cannot_open),
+                false => ObjectStore::open(url, shell::retry_policy()).map_err(cannot_open),
+            };
+        }
         let options = self.options()?;
-        if url.starts_with("s3://") && options.credentials.is_none() && !finds_credentials() {
+        if options.credentials.is_none() && !finds_credentials() {
             return Err(format!(
                 "there are no credentials for {url}: set --store-credentials, or AWS_ACCESS_KEY_ID and \
                  AWS_SECRET_ACCESS_KEY"
             ));
         }
-        ObjectStore::open_with(url, &options, shell::retry_policy())
-            .map_err(|error| format!("cannot open the object store: {error}"))
+        ObjectStore::open_with(url, &options, shell::retry_policy()).map_err(cannot_open)
     }
 
-    /// Opens a store that is to be written. One on S3 is refused unless it honours conditional PUT.
+    /// Opens a store that is to be written. A bucket is refused unless it honours conditional PUT.
     pub async fn open_checked(&self, url: &str) -> Result<ObjectStore, String> {
         let store = self.open(url)?;
         self.check(url, &store).await.map(|()| store)
@@ -90,7 +97,10 @@ impl S3Arguments {
         let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
         let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
         // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
-        if self.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
+        if url.starts_with("s3://")
+            && self.store_endpoint.is_some()
+            && outcome.as_ref().is_err_and(|error| lacks_bucket(error))
+        {
             create_bucket(url, &self.options()?)
                 .await
                 .map_err(|error| format!("the bucket of {url} does not exist, and cannot be created: {error}"))?;
@@ -100,6 +110,15 @@ impl S3Arguments {
         outcome.map_err(|error| match lacks_bucket(&error) {
             true => format!("the bucket of {url} does not exist: create it first"),
             false => format!("the object store {url} cannot be used: {error}"),
+        })
+    }
+
+    fn bucket(&self, url: &str) -> Result<Bucket, String> {
+        Ok(Bucket {
+            url: url.to_owned(),
+            endpoint: self.store_endpoint.clone(),
+            region: self.store_region.clone(),
+            credentials: self.store_credentials.as_deref().map(read_credentials).transpose()?,
         })
     }
 
@@ -114,11 +133,15 @@ impl S3Arguments {
 
     fn credentials(&self) -> Result<Option<S3Credentials>, String> {
         let Some(path) = &self.store_credentials else { return Ok(None) };
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| format!("cannot read the credentials in {}: {error}", path.display()))?;
+        let text = read_credentials(path)?;
         let profile = std::env::var("AWS_PROFILE").unwrap_or_else(|_| "default".to_owned());
         S3Credentials::parse(&text, &profile).map(Some).map_err(|reason| format!("{}: {reason}", path.display()))
     }
+}
+
+/// The text of a credentials file.
+pub fn read_credentials(path: &Path) -> Result<String, String> {
+    std::fs::read_to_string(path).map_err(|error| format!("cannot read the credentials in {}: {error}", path.display()))
 }
 
 /// Variables by which Amazon's tools find credentials. Any of them is enough here: what is wrong with it is told when it is used.

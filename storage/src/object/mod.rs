@@ -1,5 +1,5 @@
 //! The object store as the rest of the system sees it: whole puts, ranged gets, deletes, streamed uploads and one
-//! compare-and-swap, over a local directory, memory or S3.
+//! compare-and-swap, over a local directory, memory, S3, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Rules:
 //! 1. An object other than a manifest is written once, under a key with a single writer, so a put may be repeated.
@@ -12,6 +12,7 @@ pub mod duplicated;
 pub mod faults;
 pub mod finding;
 
+mod bucket;
 mod compare_and_swap;
 mod counted;
 mod durable_local;
@@ -32,9 +33,10 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use object_store::path::Path;
+use object_store::path::{Path, PathPart};
 use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 
+pub use bucket::{Bucket, is_bucket_url};
 pub use compare_and_swap::{SwapError, Versioned};
 pub use durable_local::DurableLocal;
 pub use error::ObjectError;
@@ -100,6 +102,12 @@ impl ObjectStore {
         }
     }
 
+    /// The part of this store in one directory.
+    pub fn below(&self, directory: &str) -> ObjectStore {
+        let prefix = self.prefix.parts().chain([PathPart::from(directory)]).collect();
+        ObjectStore { prefix, fallback: None, ..self.clone() }
+    }
+
     /// A store that lives as long as this value and its clones.
     pub fn memory(retry: RetryPolicy) -> ObjectStore {
         ObjectStore::new(Arc::new(object_store::memory::InMemory::new()), Path::default(), retry)
@@ -110,7 +118,7 @@ impl ObjectStore {
         ObjectStore::open_with(url, &S3Options::default(), retry)
     }
 
-    /// Opens `file:///directory` (created if missing), `memory://` or `s3://bucket/prefix`. A bucket should be
+    /// Opens `file:///directory` (created if missing), `memory://` or the URL of a [`Bucket`]. A bucket should be
     /// [probed](ObjectStore::probe) before it is used.
     pub fn open_with(url: &str, options: &S3Options, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
         let refuse = |reason: &str| ObjectError::Url { url: url.to_owned(), reason: reason.to_owned() };
@@ -125,15 +133,14 @@ impl ObjectStore {
             }
             "file" => Err(refuse("file:// needs an absolute path: file:///directory")),
             "s3" => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                if bucket.is_empty() {
-                    return Err(refuse("s3:// needs a bucket: s3://bucket/prefix"));
-                }
-                let prefix = Path::parse(prefix.trim_end_matches('/')).map_err(|e| refuse(&e.to_string()))?;
-                let s3 = s3::open(url, bucket, options)?;
+                let (bucket, prefix) = bucket::split(rest).map_err(|reason| refuse(&reason))?;
+                let s3 = s3::open(object_store::aws::AmazonS3Builder::from_env(), url, bucket, options)?;
                 Ok(ObjectStore::new(Arc::new(s3), prefix, retry))
             }
-            _ => Err(refuse("known schemes are file://, memory:// and s3://")),
+            "gs" | "az" => {
+                Bucket { url: url.to_owned(), endpoint: options.endpoint.clone(), ..Bucket::default() }.open(retry)
+            }
+            _ => Err(refuse("known schemes are file://, memory://, s3://, gs:// and az://")),
         }
     }
 

@@ -9,6 +9,7 @@ use object_store::signer::Signer;
 use object_store::{ClientConfigKey, ClientOptions};
 
 use super::ObjectError;
+use super::bucket::{client_retries, install_tls};
 use super::error::with_cause;
 
 /// How long the order to make a bucket is good for.
@@ -76,6 +77,9 @@ impl S3Credentials {
             return Err(format!("the S3 credentials file has no section [{profile}]"));
         }
         let missing = |name: &str| format!("section [{profile}] has no {name}");
+        if [&key, &secret, &session_token].into_iter().flatten().any(|value| value.contains(char::is_control)) {
+            return Err(format!("section [{profile}] has a control character"));
+        }
         Ok(S3Credentials {
             access_key_id: key.ok_or_else(|| missing("aws_access_key_id"))?,
             secret_access_key: secret.ok_or_else(|| missing("aws_secret_access_key"))?,
@@ -84,17 +88,18 @@ impl S3Credentials {
     }
 }
 
-/// A client of a bucket.
-pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<AmazonS3, ObjectError> {
-    // Fails only if it is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    // Our own policy retries; the client's long default would hide an outage for minutes.
-    let retry =
-        object_store::RetryConfig { max_retries: 2, retry_timeout: Duration::from_secs(20), ..Default::default() };
+/// A client of a bucket. `base` has the settings that `options` does not give.
+pub(super) fn open(
+    base: AmazonS3Builder,
+    url: &str,
+    bucket: &str,
+    options: &S3Options,
+) -> Result<AmazonS3, ObjectError> {
+    install_tls();
     let timeout = format!("{}ms", options.request_timeout.unwrap_or(REQUEST_TIMEOUT).as_millis());
-    let mut builder = AmazonS3Builder::from_env()
+    let mut builder = base
         .with_bucket_name(bucket)
-        .with_retry(retry)
+        .with_retry(client_retries())
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout);
     if let Some(endpoint) = &options.endpoint {
         // Asked for by its scheme: inside a trusted network a store need not have TLS.
@@ -127,7 +132,7 @@ pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<Amazo
 pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), String> {
     let bucket = url.strip_prefix("s3://").and_then(|rest| rest.split('/').next()).filter(|bucket| !bucket.is_empty());
     let bucket = bucket.ok_or_else(|| format!("{url} names no bucket"))?;
-    let store = open(url, bucket, options).map_err(|error| error.to_string())?;
+    let store = open(AmazonS3Builder::from_env(), url, bucket, options).map_err(|error| error.to_string())?;
     // `object_store` knows objects only. The bucket itself is at the address of an object without a name.
     let signed = store.signed_url(http::Method::PUT, &Path::default(), SIGNED_FOR).await;
     let signed = signed.map_err(|error| error.to_string())?;

@@ -189,7 +189,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         page_config.copies.push(Arc::new(backups.store.objects().clone()));
     }
     // Only a distant object store is worth a cache on disk.
-    if url.starts_with("s3://") {
+    if alluvium_storage::object::is_bucket_url(&url) {
         page_config.cache_dir = Some(directory.sub("layers")?);
         page_config.spill_disk_bytes = page_config.cache_disk_bytes / 2;
     }
