@@ -18,6 +18,7 @@ mod secrets;
 mod setup;
 mod shard;
 mod status;
+mod store;
 #[cfg(test)]
 mod tests;
 
@@ -41,7 +42,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
     ),
     ("Branches and backups", &["branch", "restore-point", "backup", "disaster-recovery"]),
     ("Compute", &["instance", "node", "cache"]),
-    ("Storage", &["storage", "shard", "compactors", "repair", "log"]),
+    ("Storage", &["storage", "store", "shard", "compactors", "repair", "log"]),
     ("Security", &["rotate-tokens"]),
     ("Offline (these do not use the admin API)", OFFLINE),
 ];
@@ -85,6 +86,9 @@ enum CtlCommand {
     /// Lists, resizes and removes cache nodes.
     #[command(subcommand)]
     Cache(memory::CacheCommand),
+    /// Adds, lists and removes named stores, the buckets that COPY can use.
+    #[command(subcommand)]
+    Store(store::StoreCommand),
     /// Lists, checks, splits and moves shards.
     #[command(subcommand)]
     Shard(shard::ShardCommand),
@@ -165,6 +169,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Instance(command) => instance::run(command, &api().await?).await,
         CtlCommand::Node(command) => memory::node(command, &api().await?).await,
         CtlCommand::Cache(command) => memory::cache(command, &api().await?).await,
+        CtlCommand::Store(command) => store::run(command, &api().await?).await,
         CtlCommand::Shard(command) => shard::run(command, &api().await?).await,
         CtlCommand::Compactors => api().await?.show("compactors", shard::print_compactors).await,
         CtlCommand::Repair(arguments) => repair::run(*arguments, &api().await?).await,

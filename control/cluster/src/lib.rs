@@ -9,6 +9,7 @@
 //! branches/expiry/<number>  the time at which a branch is deleted                 u64
 //! branches/points/<name>    a named point in a branch's history                   RestorePoint
 //! branches/slots/<number>   the replication slots of a branch                     defined by computes
+//! stores/<name>             a bucket that COPY can name, with its credentials     NamedStore
 //! ```
 //!
 //! These are values of the log service's metadata map, as JSON. There is no scheduler: each node runs an [`instances::agent`] that
@@ -36,6 +37,7 @@ pub mod memory;
 mod metadata;
 mod shards;
 mod storage;
+mod stores;
 mod tier_client;
 
 pub use branches::expiry::cancel_expiries;
@@ -49,6 +51,7 @@ pub use instances::role::{Role, RoleKind};
 pub use instances::view::{InstanceStatus, NodeStatus};
 pub use shards::ShardPlacement;
 pub use storage::{BranchStatus, Source, Storage};
+pub use stores::NamedStore;
 pub use tier_client::{TierClient, check_address};
 
 #[cfg(test)]

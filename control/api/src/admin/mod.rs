@@ -16,6 +16,7 @@ mod reference_tests;
 mod resource;
 mod restore_points;
 mod retention;
+mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -96,6 +97,8 @@ pub fn router(admin: Admin) -> Router {
             get(restore_points::list_restore_points).post(restore_points::create_restore_point),
         )
         .route("/v1/clusters/{cluster}/restorePoints/{restorePoint}", delete(restore_points::delete_restore_point))
+        .route("/v1/clusters/{cluster}/stores", get(stores::list_stores))
+        .route("/v1/clusters/{cluster}/stores/{store}", put(stores::put_store).delete(stores::delete_store))
         .route("/v1/clusters/{cluster}/processes", get(processes::list_processes))
         .route("/v1/clusters/{cluster}/tokenRotations", post(processes::record_rotation))
         .route("/v1/clusters/{cluster}/cacheNodes", get(memory::list_cache_nodes))

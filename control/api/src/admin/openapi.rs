@@ -95,6 +95,9 @@ impl Modify for Bearer {
         super::retention::list_leases,
         super::retention::put_lease,
         super::retention::delete_lease,
+        super::stores::list_stores,
+        super::stores::put_store,
+        super::stores::delete_store,
         super::restore_points::list_restore_points,
         super::restore_points::create_restore_point,
         super::restore_points::delete_restore_point

@@ -1,0 +1,122 @@
+//! Named stores: buckets that COPY reads and writes with credentials of their own.
+//!
+//! A removed store leaves its name behind. Otherwise `store://NAME/…` would silently come to mean a directory of the server's own store.
+
+use alluvium_logstore::client::SwapOutcome;
+use alluvium_storage::object::{Bucket, RetryPolicy};
+use serde::{Deserialize, Serialize};
+
+use crate::health::events::Event;
+use crate::instances::operation::{Refusal, RefusalKind};
+use crate::metadata::{change, decode, encode};
+use crate::storage::Storage;
+
+const STORES: &str = "stores/";
+/// The length of a name in SQL.
+const MAX_NAME_BYTES: usize = 63;
+/// Records of a cluster. Those of removed stores give way to new ones.
+const MAX_STORES: usize = 64;
+/// The size of a store's address and credentials.
+const MAX_BUCKET_BYTES: usize = 8 << 10;
+
+/// The record of a named store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedStore {
+    /// Its name, unique in the cluster.
+    pub name: String,
+    /// The time of its creation, in microseconds since 1970 UTC. It differs from that of any earlier store of this name, so
+    /// privileges refer to it.
+    pub created_us: u64,
+    /// `None`: it has been removed.
+    pub bucket: Option<Bucket>,
+}
+
+fn is_valid_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
+}
+
+fn check(name: &str, bucket: &Bucket) -> Result<(), String> {
+    if !is_valid_name(name) {
+        return Err(format!(
+            "a name has up to {MAX_NAME_BYTES} lowercase letters, digits, _ and -, and begins with a letter"
+        ));
+    }
+    if encode(bucket).len() > MAX_BUCKET_BYTES {
+        return Err(format!("the address and the credentials exceed {MAX_BUCKET_BYTES} bytes"));
+    }
+    bucket.open_foreign(RetryPolicy::none()).map(drop)
+}
+
+impl Storage {
+    /// All records, by name, including those of removed stores.
+    pub async fn stores(&self) -> Result<Vec<NamedStore>, Refusal> {
+        self.metadata.list(STORES).await?.iter().map(|(key, value)| decode(key, value)).collect()
+    }
+
+    /// The record of a name.
+    pub async fn store(&self, name: &str) -> Result<Option<NamedStore>, Refusal> {
+        if !is_valid_name(name) {
+            return Ok(None);
+        }
+        let key = format!("{STORES}{name}");
+        self.metadata.get(&key).await?.map(|value| decode(&key, &value)).transpose()
+    }
+
+    /// Adds a store. If one has this name and address, it gets the new credentials and keeps its privileges.
+    pub async fn put_store(&self, name: &str, bucket: Bucket) -> Result<NamedStore, Refusal> {
+        check(name, &bucket)
+            .map_err(|reason| Refusal::new(RefusalKind::InvalidArgument, format!("invalid store: {reason}")))?;
+        let key = format!("{STORES}{name}");
+        let found = self.metadata.get(&key).await?;
+        let old = found.as_ref().map(|value| decode::<NamedStore>(&key, value)).transpose()?;
+        let (created_us, verb) = match old {
+            Some(NamedStore { bucket: Some(old), created_us, .. }) => {
+                if old.url != bucket.url || old.endpoint != bucket.endpoint {
+                    let message = format!("store {name:?} already exists with another address: remove it first");
+                    return Err(Refusal::new(RefusalKind::AlreadyExists, message));
+                }
+                (created_us, "updated")
+            }
+            Some(removed) => (self.now_us().max(removed.created_us + 1), "added"),
+            None => {
+                self.make_room_for_store().await?;
+                (self.now_us(), "added")
+            }
+        };
+        let store = NamedStore { name: name.to_owned(), created_us, bucket: Some(bucket) };
+        let swapped =
+            self.metadata.compare_and_swap(&key, found.map(|found| found.version), Some(encode(&store))).await?;
+        if let SwapOutcome::Conflict { .. } = swapped {
+            return Err(Refusal::new(RefusalKind::Aborted, format!("store {name:?} was changed concurrently")));
+        }
+        self.record(Event::info(&format!("store.{verb}"), name, format!("store {name} was {verb}"))).await;
+        Ok(store)
+    }
+
+    async fn make_room_for_store(&self) -> Result<(), Refusal> {
+        let stores = self.stores().await?;
+        if stores.len() < MAX_STORES {
+            return Ok(());
+        }
+        let oldest = stores.iter().filter(|store| store.bucket.is_none()).min_by_key(|store| store.created_us);
+        let Some(oldest) = oldest else {
+            let message = format!("the limit of {MAX_STORES} stores is reached: remove some first");
+            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+        };
+        let key = format!("{STORES}{}", oldest.name);
+        change(&*self.metadata, &key, |found: Option<NamedStore>| found.filter(|found| found != oldest)).await
+    }
+
+    /// Removes a store and its credentials. Its objects stay.
+    pub async fn remove_store(&self, name: &str) -> Result<(), Refusal> {
+        if self.store(name).await?.is_none_or(|store| store.bucket.is_none()) {
+            return Err(Refusal::new(RefusalKind::NotFound, format!("there is no store {name:?}")));
+        }
+        let removed = |found: Option<NamedStore>| found.map(|store| NamedStore { bucket: None, ..store });
+        change(&*self.metadata, &format!("{STORES}{name}"), removed).await?;
+        self.record(Event::info("store.removed", name, format!("store {name} was removed"))).await;
+        Ok(())
+    }
+}
