@@ -119,6 +119,14 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     ctl.run(&format!("terminate {pid}"));
     assert!(client.batch_execute("SELECT pg_sleep(30)").await.is_err());
 
+    let keys = format!("{secrets}-of-store");
+    std::fs::write(&keys, "AccountName=shop;AccountKey=hushAA==").expect("a file");
+    ctl.run(&format!("store add landing az://in --endpoint http://127.0.0.1:1 --credentials {keys}"));
+    ctl.refuses(&format!("store add local file:///etc --credentials {keys}"), "must begin with s3://");
+    assert!(!ctl.read("store list", "az://in").to_string().contains("hush"));
+    ctl.run("store remove landing");
+    ctl.refuses("store remove landing", "there is no store");
+
     assert_eq!(ctl.run("restore-point create before")["branch"], "main");
     ctl.read("restore-point list", "before");
     let lsn = ctl.run("branch create trial --restore-point before")["lsn"].as_str().expect("an LSN").to_owned();

@@ -8,6 +8,7 @@ pub mod host;
 #[cfg(feature = "columnar")]
 pub mod peers;
 mod slots;
+mod stores;
 mod subscriptions;
 pub mod timeline;
 
@@ -204,6 +205,7 @@ impl Front {
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
             .with_slots(slots.map_err(|error| format!("cannot open the replication slots: {error}"))?)
+            .with_stores(Arc::new(stores::ClusterStores::new(&columns.clients)))
             .with_auto_analyze(arguments.autovacuum.settings()?)
             .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(&columns.clients, columns.branch)))
             .with_free_bytes(crate::process::disk_cache::free_bytes)

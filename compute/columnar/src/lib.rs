@@ -76,7 +76,7 @@ use std::sync::Arc;
 use alluvium_base::error::SqlError;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::copy::CopyIn;
-use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, ParquetFile};
+use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, Listing, ParquetFile, StorePath};
 use alluvium_executor::{ExecContext, OperatorMemory};
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
@@ -135,9 +135,10 @@ impl Columnar {
         Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
     }
 
-    /// The object store; without one, 0A000 for `command`.
-    fn objects_for(&self, command: &str) -> alluvium_base::error::Result<&ObjectStore> {
-        self.objects.as_ref().ok_or_else(|| {
+    /// The store of a path; without one, 0A000 for `command`.
+    fn objects_for(&self, command: &str, path: StorePath<'_>) -> alluvium_base::error::Result<ObjectStore> {
+        let own = || self.objects.as_ref().map(|objects| objects.below(files::export::DIRECTORY));
+        path.store.cloned().or_else(own).ok_or_else(|| {
             SqlError::unsupported(format!("{command} the object store on a compute without one"))
                 .with_hint("Start it with --store.")
         })
@@ -163,13 +164,27 @@ impl Engine for Columnar {
         fragments::serve(self, request, open)
     }
 
-    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
-        let objects = self.objects_for("COPY to")?;
-        Ok(Box::new(files::export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
+    fn export(
+        &self,
+        to: StorePath<'_>,
+        interrupt: &Arc<Interrupt>,
+    ) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
+        let objects = self.objects_for("COPY to", to)?;
+        Ok(Box::new(files::export::ExportedObject::begin(&objects, to.path, self.workers.handle(), interrupt.clone())?))
     }
 
-    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<()> {
-        files::import::run((self.objects_for("COPY from")?, &self.workers), pattern, copy, interrupt)
+    fn import(
+        &self,
+        from: StorePath<'_>,
+        copy: &mut CopyIn,
+        interrupt: &Arc<Interrupt>,
+    ) -> alluvium_base::error::Result<()> {
+        files::import::run((&self.objects_for("COPY from", from)?, &self.workers), from.path, copy, interrupt)
+    }
+
+    fn list(&self, from: StorePath<'_>, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<Box<dyn Listing>> {
+        let objects = self.objects_for("COPY from", from)?;
+        Ok(Box::new(files::import::Matches::begin(objects, self.workers.clone(), from.path, interrupt.clone())?))
     }
 
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> alluvium_base::error::Result<Box<dyn ParquetFile>> {

@@ -69,6 +69,7 @@ pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
+pub use self::tables::ledger::create_ledger;
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 use self::transaction::DdlTransaction;
 use self::trigger::event::commands::dispatch_and_collect;

@@ -8,6 +8,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_planner::plan::{OutputColumn, PartOptions, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
+use alluvium_storage::object::{ForeignObject, ObjectStore};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::EngineTable;
 use alluvium_types::{Datum, Row};
@@ -25,14 +26,35 @@ pub trait Engine: PartPlanner {
     /// database, by its OID, as of an LSN.
     fn run_fragment(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<FragmentBatches>;
 
-    /// Begins an object in the server's object store, for COPY TO.
-    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
+    /// Begins an object for COPY TO.
+    fn export(&self, to: StorePath<'_>, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
 
-    /// Feeds a COPY FROM with the objects in the server's object store whose names match a pattern. 58P01 if there is none.
-    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> Result<()>;
+    /// Feeds a COPY FROM with the objects whose names match a pattern. 58P01 if there is none.
+    fn import(&self, from: StorePath<'_>, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> Result<()>;
+
+    /// Begins to list the objects whose names match a pattern.
+    fn list(&self, from: StorePath<'_>, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Listing>>;
 
     /// Begins a Parquet file with rows of these columns, as of an LSN.
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> Result<Box<dyn ParquetFile>>;
+}
+
+/// A name or a pattern in a store.
+#[derive(Clone, Copy)]
+pub struct StorePath<'a> {
+    /// A named store; `None` for `exports/` in the server's own.
+    pub store: Option<&'a ObjectStore>,
+    /// The rest of the URL. The engine refuses one that could lead out of the store.
+    pub path: &'a str,
+}
+
+/// The objects that match a pattern. Its memory does not depend on their number.
+pub trait Listing {
+    /// The next objects, ordered by name among themselves; none at the end.
+    fn next_batch(&mut self) -> Result<Vec<ForeignObject>>;
+
+    /// Feeds a COPY FROM with one of them. 58P01 if the store refuses this object, and 58030 if it fails.
+    fn import(&self, object: ForeignObject, copy: &mut CopyIn) -> Result<()>;
 }
 
 /// The result of a query fragment: batches for the engine that has asked.

@@ -35,6 +35,7 @@ const _: fn(&Server) = check_fields!(
     statements,
     exported_snapshots,
     copies,
+    stores,
     subscription_host,
     subscription_monitors,
     channels,

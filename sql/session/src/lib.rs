@@ -84,6 +84,7 @@ use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use alluvium_types::functions::system::information::{EngineTable, StatementTotals};
 pub use auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
 pub use context::SessionContext;
+pub use copy::stores::NamedStores;
 pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
@@ -134,6 +135,7 @@ pub struct Server {
     engine: Option<Arc<dyn Engine>>,
     history: Option<Arc<dyn History>>,
     slots: Option<Arc<alluvium_decoding::slots::Slots>>,
+    stores: Option<Arc<dyn NamedStores>>,
     /// Settings of every session, below those of its database and role.
     defaults: Vec<(String, String)>,
     auto_analyze: AutoAnalyzeSettings,
@@ -163,6 +165,7 @@ impl Server {
             engine: None,
             history: None,
             slots: None,
+            stores: None,
             defaults: Vec::new(),
             auto_analyze: AutoAnalyzeSettings::default(),
             clock,

@@ -123,6 +123,9 @@ impl SessionFunctions for SessionContext {
                 self.server.statements.reset([id(0), id(1), id(2)]);
                 Ok(Datum::Null)
             }
+            (F::AlluviumForgetFile, [Datum::Oid(table), Datum::Text(url)]) => {
+                self.forget_file(*table, url).map(Datum::Bool)
+            }
             (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
             (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
                 Ok(value) => Ok(Datum::text(value)),
@@ -511,6 +514,14 @@ impl SystemInformation for SessionContext {
         cursors.extend(self.listed.lock().1.iter().cloned());
         cursors.sort_by(|a, b| a.name.cmp(&b.name));
         cursors
+    }
+
+    fn named_stores(&self) -> Result<Vec<alluvium_types::functions::system::ingest::StoreEntry>> {
+        self.server.stores.as_ref().map_or_else(|| Ok(Vec::new()), |stores| stores.list())
+    }
+
+    fn loaded_files(&self, table: u32) -> Result<FunctionRows> {
+        self.ledger_rows(table)
     }
 
     fn listening_channels(&self) -> Vec<String> {

@@ -7,8 +7,9 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectStoreExt};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
 
 use super::{ObjectError, ObjectStore};
 
@@ -17,11 +18,21 @@ use super::{ObjectError, ObjectStore};
 pub struct ForeignObject {
     key: String,
     bytes: u64,
+    listed_e_tag: Option<String>,
     /// From the first read. Listings of some stores spell it differently.
     e_tag: OnceLock<Option<String>>,
 }
 
 impl ForeignObject {
+    fn new(key: String, found: ObjectMeta) -> ForeignObject {
+        ForeignObject { key, bytes: found.size, listed_e_tag: found.e_tag, e_tag: OnceLock::new() }
+    }
+
+    /// The ETag that it was found with, without quotes.
+    pub fn e_tag(&self) -> Option<&str> {
+        self.listed_e_tag.as_deref().map(|e_tag| e_tag.trim_matches('"'))
+    }
+
     /// Its key in the store.
     pub fn key(&self) -> &str {
         &self.key
@@ -47,7 +58,21 @@ impl ObjectStore {
     pub async fn find(&self, key: &str) -> Result<ForeignObject, ObjectError> {
         let path = self.path(key)?;
         let found = self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| lookup_failed(key, e)) });
-        Ok(ForeignObject { key: key.to_owned(), bytes: found.await?.size, e_tag: OnceLock::new() })
+        Ok(ForeignObject::new(key.to_owned(), found.await?))
+    }
+
+    /// The objects below a prefix, in the store's order, one page at a time. A failed listing is not repeated.
+    pub fn find_below(
+        &self,
+        below: &str,
+    ) -> Result<BoxStream<'static, Result<ForeignObject, ObjectError>>, ObjectError> {
+        let (path, skip, below) = (self.path(below)?, self.prefix.parts().count(), below.to_owned());
+        let found = self.inner.list(Some(&path)).map(move |object| -> Result<ForeignObject, ObjectError> {
+            let object = object.map_err(|e| lookup_failed(&below, e))?;
+            let key = object.location.parts().skip(skip).collect::<Path>().to_string();
+            Ok(ForeignObject::new(key, object))
+        });
+        Ok(found.boxed())
     }
 
     /// Up to `limit` objects below a prefix whose keys pass a test, ordered by key.
@@ -57,16 +82,14 @@ impl ObjectStore {
         test: &(dyn Fn(&str) -> bool + Sync),
         limit: usize,
     ) -> Result<Vec<ForeignObject>, ObjectError> {
-        let (path, skip) = (self.path(below)?, self.prefix.parts().count());
         let list = || async {
-            let (mut listed, mut found) = (self.inner.list(Some(&path)), Vec::new());
+            let (mut listed, mut found) = (self.find_below(below)?, Vec::new());
             while found.len() < limit
                 && let Some(object) = listed.next().await
             {
-                let object = object.map_err(|e| lookup_failed(below, e))?;
-                let key = object.location.parts().skip(skip).collect::<Path>().to_string();
-                if test(&key) {
-                    found.push(ForeignObject { key, bytes: object.size, e_tag: OnceLock::new() });
+                let object = object?;
+                if test(&object.key) {
+                    found.push(object);
                 }
             }
             found.sort_unstable_by(|a, b| a.key.cmp(&b.key));

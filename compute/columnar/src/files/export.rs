@@ -10,8 +10,8 @@ use tokio::runtime::Handle;
 
 use crate::execution::part::wait;
 
-/// The prefix of the keys that COPY writes and reads.
-pub(crate) const DIRECTORY: &str = "exports/";
+/// The directory of the server's own store that COPY writes and reads.
+pub(crate) const DIRECTORY: &str = "exports";
 
 /// An object under way. It exists only once it is finished.
 pub(crate) struct ExportedObject {
@@ -22,7 +22,7 @@ pub(crate) struct ExportedObject {
 }
 
 impl ExportedObject {
-    /// Begins `exports/<name>`. 42602 for a name that could lead out of there, or that stores would spell differently.
+    /// Begins an object. 42602 for a name that could lead out of the store, or that stores would spell differently.
     pub(crate) fn begin(objects: &ObjectStore, name: &str, runtime: Handle, interrupt: Arc<Interrupt>) -> Result<Self> {
         let is_plain = |part: &str| {
             part.bytes().next().is_some_and(|first| first != b'.')
@@ -32,7 +32,7 @@ impl ExportedObject {
             return Err(SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{name}\""))
                 .with_hint("Use letters, digits and . _ - = between slashes. No part may begin with a dot."));
         }
-        Ok(ExportedObject { upload: Some(objects.upload(&format!("{DIRECTORY}{name}"))), runtime, interrupt })
+        Ok(ExportedObject { upload: Some(objects.upload(name)), runtime, interrupt })
     }
 }
 

@@ -77,6 +77,8 @@ pub struct Table {
     pub of_type: Option<Oid>,
     /// The indexes that REPLICA IDENTITY and CLUSTER name.
     pub marks: TableMarks,
+    /// The tree of the files that `COPY … (NEW_FILES)` has read. No plan reads it, so it is not among [`Table::trees`].
+    pub ledger: Option<TreeId>,
     /// Number of times that TRUNCATE has emptied it.
     pub truncations: u64,
     /// Number of times that DDL has computed its rows anew.
@@ -127,6 +129,7 @@ impl Table {
             materialized: None,
             of_type: None,
             marks: TableMarks::default(),
+            ledger: None,
             truncations: 0,
             rewrites: 0,
             adapted_from: None,

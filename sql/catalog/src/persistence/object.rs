@@ -53,12 +53,13 @@ pub enum ObjectKind {
     Publication = 50,
     PublicationMember = 51,
     Subscription = 52,
+    StoreAcl = 60,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 20] = {
+    const ALL: [ObjectKind; 21] = {
         use ObjectKind::*;
         [
             Counters,
@@ -81,6 +82,7 @@ impl ObjectKind {
             PublicationMember,
             Subscription,
             EventTrigger,
+            StoreAcl,
         ]
     };
 }
@@ -160,6 +162,7 @@ pub enum Object {
     PublicationMember(crate::PublicationMember),
     Subscription(crate::Subscription),
     EventTrigger(crate::EventTrigger),
+    StoreAcl(crate::StoreAcl),
 }
 
 impl Object {
@@ -185,6 +188,7 @@ impl Object {
             Object::PublicationMember(object) => ObjectKey::new(ObjectKind::PublicationMember, database, object.oid),
             Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
             Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
+            Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
@@ -211,6 +215,7 @@ impl Object {
             Object::PublicationMember(object) => serde_json::to_vec(object),
             Object::Subscription(object) => serde_json::to_vec(object),
             Object::EventTrigger(object) => serde_json::to_vec(object),
+            Object::StoreAcl(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
         };
         let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
@@ -270,6 +275,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::PublicationMember => Object::PublicationMember(parse(key, body)?),
         ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
         ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
+        ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }
@@ -293,6 +299,8 @@ struct StoredTable {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "long_values")]
     out_of_line: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ledger: Option<u64>,
     columns: Vec<StoredColumn>,
     primary_key: Option<PrimaryKey>,
     indexes: Vec<Index>,
@@ -363,6 +371,7 @@ impl StoredTable {
             name: table.name.clone(),
             owner: table.owner,
             tree: table.tree.0.0,
+            ledger: table.ledger.map(|tree| tree.0.0),
             out_of_line: table.out_of_line.map(|tree| tree.0.0),
             columns: table.columns.iter().map(column).collect(),
             primary_key: table.primary_key.clone(),
@@ -407,6 +416,7 @@ impl StoredTable {
             owner: self.owner,
             columns: self.columns.into_iter().map(column).collect::<Result<_>>()?,
             tree: TreeId(PageNo(self.tree)),
+            ledger: self.ledger.map(|tree| TreeId(PageNo(tree))),
             out_of_line: self.out_of_line.map(|tree| TreeId(PageNo(tree))),
             primary_key: self.primary_key,
             indexes: self.indexes.into_iter().map(Into::into).collect(),

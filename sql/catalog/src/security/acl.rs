@@ -89,6 +89,8 @@ pub enum Securable {
     Function,
     /// Types and domains.
     Type,
+    /// Named stores.
+    Store,
 }
 
 impl Securable {
@@ -102,7 +104,7 @@ impl Securable {
             Self::Schema => Privileges::of(&[Usage, Create]),
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
             Self::Function => Privileges::of(&[Execute]),
-            Self::Type => Privileges::of(&[Usage]),
+            Self::Type | Self::Store => Privileges::of(&[Usage]),
         }
     }
 
@@ -126,6 +128,7 @@ impl Securable {
             Self::Database => "database",
             Self::Function => "function",
             Self::Type => "type",
+            Self::Store => "store",
         }
     }
 }

@@ -5,3 +5,4 @@ pub(crate) mod policy;
 pub(crate) mod predefined;
 pub(crate) mod rights;
 pub(crate) mod role;
+pub(crate) mod store;

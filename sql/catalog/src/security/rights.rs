@@ -104,7 +104,14 @@ impl Catalog {
 /// Privilege checks.
 impl Catalog {
     /// Whether a list gives a privilege to a role.
-    fn allows(&self, role: Oid, kind: Securable, owner: Oid, stored: &[Grant], privilege: Privilege) -> bool {
+    pub(super) fn allows(
+        &self,
+        role: Oid,
+        kind: Securable,
+        owner: Oid,
+        stored: &[Grant],
+        privilege: Privilege,
+    ) -> bool {
         if self.is_superuser(role) {
             return true;
         }

@@ -29,8 +29,8 @@ use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
     CustomType, Database, EventTrigger, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
-    Publication, PublicationMember, Relation, Role, Schema, Sequence, Subscription, TEMPORARY_SCHEMA_PREFIX, Table,
-    TableIndex, TableStatistics, View, system,
+    Publication, PublicationMember, Relation, Role, Schema, Sequence, StoreAcl, Subscription, TEMPORARY_SCHEMA_PREFIX,
+    Table, TableIndex, TableStatistics, View, system,
 };
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
@@ -53,6 +53,7 @@ pub struct Catalog {
     custom_types: SharedMap<Oid, Arc<CustomType>>,
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
+    store_acls: SharedMap<Oid, Arc<StoreAcl>>,
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
     event_triggers: SharedMap<Oid, Arc<EventTrigger>>,
     pub(crate) routines: super::routines::routine::Routines,
@@ -255,6 +256,7 @@ impl Catalog {
                 self.custom_types.insert(custom.oid, Arc::new(custom));
             }
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
+            Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
             Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
             Object::PublicationMember(member) => {
                 self.dependents.add(member.oid, [member.publication, member.object]);
@@ -333,6 +335,7 @@ impl Catalog {
             }
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Publication => _ = self.publications.remove(&oid),
+            ObjectKind::StoreAcl => _ = self.store_acls.remove(&oid),
             ObjectKind::Subscription => _ = self.subscriptions.remove(&oid),
             ObjectKind::PublicationMember => {
                 if let Some(member) = self.publication_members.remove(&oid) {
@@ -445,6 +448,8 @@ collections! {
     publication_member, publication_members: PublicationMember;
     /// The subscription of this OID, in any database.
     subscription, subscriptions: Subscription;
+    /// The access control list of a named store that has this OID.
+    store_acl, store_acls: StoreAcl;
     /// The event trigger of this OID.
     event_trigger, event_triggers: EventTrigger;
 }

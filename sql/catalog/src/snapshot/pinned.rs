@@ -38,6 +38,7 @@ pub(crate) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Cata
         catalog.insert(Object::Role(Role { superuser: false, member_of: Vec::new(), ..Role::clone(role) }));
     }
     newest.roles().for_each(|role| catalog.insert(Object::Role(Role::clone(role))));
+    newest.store_acls().for_each(|acl| catalog.insert(Object::StoreAcl(crate::StoreAcl::clone(acl))));
     old.databases().for_each(|database| catalog.remove(ObjectKey::new(ObjectKind::Database, 0, database.oid)));
     newest.databases().for_each(|database| catalog.insert(Object::Database(Database::clone(database))));
 }

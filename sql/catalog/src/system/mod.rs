@@ -157,6 +157,7 @@ static VIEWS: &[&[SystemView]] = &[
     replication::definitions::VIEWS,
     replication::subscriptions::VIEWS,
     replication::slots::VIEWS,
+    replication::stores::VIEWS,
     triggers::VIEWS,
     statistics::VIEWS,
     extended_statistics::VIEWS,

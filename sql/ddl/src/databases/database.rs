@@ -302,7 +302,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     let inside = work.context.manager.committed(database.oid)?;
     let transaction = work.context.transaction;
     for table in inside.tables() {
-        table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
+        table.trees().chain(table.ledger).try_for_each(|tree| transaction.drop_tree(tree))?;
     }
     for sequence in inside.sequences() {
         work.statement().delete(inside.counters(), &alluvium_catalog::relations::sequence::key(sequence))?;

@@ -60,6 +60,7 @@ pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
 fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
     table.tree = copy_tree(work, table.tree, table.primary_key.is_none())?;
     table.out_of_line = table.out_of_line.map(|tree| copy_tree(work, tree, true)).transpose()?;
+    table.ledger = table.ledger.map(|tree| copy_tree(work, tree, false)).transpose()?;
     for index in &mut table.indexes {
         Arc::make_mut(index).tree = copy_tree(work, index.tree(), false)?.0.0;
     }

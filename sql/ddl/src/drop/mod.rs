@@ -635,7 +635,7 @@ impl DdlTransaction<'_> {
                 let Some(table) = self.catalog.table(oid).cloned() else { return Ok(()) };
                 self.require_unused(&table, "DROP TABLE")?;
                 table.partition_of().map_or(Ok(()), |parent| self.lock(parent, TableLockMode::AccessExclusive))?;
-                table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
+                table.trees().chain(table.ledger).try_for_each(|tree| transaction.drop_tree(tree))?;
                 for index in &table.indexes {
                     self.delete_comments(class::RELATION, index.oid)?;
                 }

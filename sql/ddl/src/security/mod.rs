@@ -6,3 +6,4 @@ pub(crate) mod owned;
 pub(crate) mod policy;
 pub(crate) mod privilege;
 pub(crate) mod role;
+mod store;

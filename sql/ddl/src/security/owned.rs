@@ -98,6 +98,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     work.drop_targets(targets, statement.cascade)?;
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
+    work.revoke_stores(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
         let kept = grants.iter().filter(|grant| !owned(grant.grantee) && !owned(grant.grantor));
@@ -313,6 +314,7 @@ impl DdlTransaction<'_> {
                 }
             }
         }
+        found.extend(self.stores_granted_to(&[role])?.iter().map(|name| format!("privileges for store {name}")));
         let defaults = self.catalog.roles().flat_map(|owner| {
             owner.default_privileges.iter().map(move |defaults| (owner, granted(&defaults.privileges, false)))
         });

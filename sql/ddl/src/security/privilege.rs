@@ -9,6 +9,7 @@ use alluvium_catalog::{
     Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
 };
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use crate::constraints::key_columns::names;
 use crate::name_of;
@@ -32,6 +33,7 @@ enum Target {
     Database(String),
     Function(Oid),
     Type(Oid),
+    Store(String),
 }
 
 fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
@@ -62,6 +64,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 None => return Err(crate::types::custom_type::undefined_type(&name)),
             }
         }
+        ObjectKind::Store => Target::Store(name_of(object)?.name.clone()),
         ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
         ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
         other => return Err(SqlError::unsupported(format!("a privilege on a {}", other.noun()))),
@@ -223,6 +226,13 @@ impl Change {
                 let mut stored = schema.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
                 work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
+            }
+            Target::Store(name) => {
+                let mut acl = work.lock_store_acl(&name)?;
+                let subject = Subject { kind: Securable::Store, owner: BOOTSTRAP_ROLE_OID, word: "store", name: &name };
+                let (wanted, all) = self.wanted(Securable::Store)?;
+                self.change(work, &subject, &mut acl.privileges, None, wanted, all)?;
+                work.put(Object::StoreAcl(acl))
             }
             Target::Type(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;

@@ -6,6 +6,7 @@ pub(crate) mod alter_table;
 pub(crate) mod create_table;
 pub(crate) mod create_table_as;
 pub(crate) mod hierarchy;
+pub(crate) mod ledger;
 pub(crate) mod like;
 pub(crate) mod lock_level;
 pub(crate) mod options;

@@ -55,6 +55,9 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
         emptied.truncations += 1;
+        if let Some(ledger) = emptied.ledger.take() {
+            work.context.transaction.drop_tree(ledger)?;
+        }
         work.put_table(emptied)?;
         if statement.restart_identity {
             let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();

@@ -4,6 +4,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{OptionValue, UtilityOption};
 use alluvium_types::text::encoding::Encoding;
 
+/// The default of MAX_FILES.
+const DEFAULT_MAX_FILES: u32 = 10_000;
+/// Its maximum.
+const MOST_FILES: u32 = 100_000;
+
 /// How rows are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
@@ -80,6 +85,8 @@ pub struct CopyOptions {
     pub force_null: Columns,
     /// ENCODING; none is the client's.
     pub encoding: Option<Encoding>,
+    /// NEW_FILES, with the value of MAX_FILES.
+    pub new_files: Option<u32>,
 }
 
 /// Options as they are given, before defaults.
@@ -95,6 +102,8 @@ struct Given {
     force_not_null: Columns,
     force_null: Columns,
     encoding: Option<Encoding>,
+    new_files: bool,
+    max_files: Option<u32>,
 }
 
 fn invalid(message: impl Into<String>) -> SqlError {
@@ -145,6 +154,12 @@ impl Given {
             }
             // Rows carry no transaction ids that could be frozen.
             "freeze" => _ = option.boolean()?,
+            "new_files" => self.new_files = option.boolean()?,
+            "max_files" => {
+                let count = option.text()?.parse::<u32>().ok().filter(|count| (1..=MOST_FILES).contains(count));
+                self.max_files =
+                    Some(count.ok_or_else(|| invalid(format!("MAX_FILES must be between 1 and {MOST_FILES}")))?);
+            }
             "delimiter" => self.delimiter = Some(option.text()?),
             "null" => self.null = Some(option.text()?),
             "header" => self.header = Header::of(option)?,
@@ -234,6 +249,9 @@ impl Given {
         if csv && null.as_bytes().contains(&quote) {
             return Err(invalid("CSV quote character must not appear in the NULL specification"));
         }
+        if self.max_files.is_some() && !self.new_files {
+            return Err(invalid("COPY MAX_FILES requires NEW_FILES"));
+        }
         Ok(CopyOptions {
             format: self.format,
             delimiter,
@@ -245,6 +263,7 @@ impl Given {
             force_not_null: self.force_not_null,
             force_null: self.force_null,
             encoding: self.encoding,
+            new_files: self.new_files.then_some(self.max_files.unwrap_or(DEFAULT_MAX_FILES)),
         })
     }
 }

@@ -7,11 +7,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::WRITE_SERVER_FILES_OID;
 use alluvium_executor::engine::ExportFile;
 
+use super::stores::StoreUrl;
 use super::to::CopyTo;
 use crate::Session;
 
-/// The prefix of names in the server's object store.
-pub(crate) const STORE_SCHEME: &str = "store://";
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -50,11 +49,11 @@ impl Session {
             .with_hint("COPY TO STDOUT and psql's \\copy need no such privilege."))
     }
 
-    /// Creates or replaces what COPY TO names: an absolute path, or `store://` and the name of an object.
-    pub(crate) fn create_export(&mut self, name: &str) -> Result<Box<dyn ExportFile>> {
-        if let Some(name) = name.strip_prefix(STORE_SCHEME) {
+    /// Creates or replaces what COPY TO names: an absolute path, or the object at `url`.
+    pub(super) fn create_export(&mut self, name: &str, url: Option<&StoreUrl<'_>>) -> Result<Box<dyn ExportFile>> {
+        if let Some(url) = url {
             let transaction = self.transaction()?.clone();
-            return self.engine_for("COPY to the object store")?.export(name, transaction.interrupt());
+            return self.engine_for("COPY to the object store")?.export(url.path(), transaction.interrupt());
         }
         if !name.starts_with('/') {
             let error = match name.contains("://") {

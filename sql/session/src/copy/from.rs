@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::OpenStatement;
-use alluvium_catalog::{Oid, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
+use alluvium_catalog::{Oid, Relation, Table, TriggerEvent};
 use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::plan::Node;
 use alluvium_syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
 use alluvium_types::functions::EvalContext;
 
-use super::export::{Export, STORE_SCHEME};
+use super::export::Export;
+use super::stores::{STORE_SCHEME, StoreUrl};
 use super::to::{CopyTo, Writer};
 use crate::statements::portal::State;
 use crate::utility::Utility;
@@ -27,7 +28,7 @@ pub(crate) enum CopyInProgress {
 
 /// A COPY FROM that has begun. Its tables are protected from the DDL of routines that it calls.
 pub(crate) struct Load {
-    copy: Box<CopyIn>,
+    pub(super) copy: Box<CopyIn>,
     statement: OpenStatement,
     _tables: Arc<[Oid]>,
 }
@@ -36,11 +37,11 @@ impl Session {
     /// Begins a COPY.
     pub(crate) fn start_copy(&mut self, statement: &CopyStatement, parsed: &ParsedStatement) -> Result<Utility> {
         let to = !statement.from;
-        let mut pattern = None;
+        let mut url = None;
         match &statement.endpoint {
             CopyEndpoint::Client => {}
+            CopyEndpoint::File(name) if name.starts_with(STORE_SCHEME) => url = Some(self.store_url(name, to)?),
             CopyEndpoint::File(_) if to => self.require_export_privilege()?,
-            CopyEndpoint::File(name) if name.starts_with(STORE_SCHEME) => pattern = name.strip_prefix(STORE_SCHEME),
             CopyEndpoint::File(_) | CopyEndpoint::Program(_) => {
                 return Err(SqlError::unsupported("COPY from a file or with a program on the server").with_hint(
                     "Use COPY FROM STDIN or COPY TO STDOUT, such as psql's \\copy does, or store://name for the server's object store.",
@@ -48,19 +49,23 @@ impl Session {
             }
         }
         let options = CopyOptions::of(&statement.options, statement.from)?;
+        if options.new_files.is_some() && (to || url.is_none()) {
+            let message = "COPY NEW_FILES is only available using COPY FROM 'store://...'";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.runner()?.context.note_work(true, !to);
         if to {
             let (copy, columns) = self.start_copy_out(parsed, statement, options)?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
-                let file = self.create_export(filename)?;
+                let file = self.create_export(filename, url.as_ref())?;
                 return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
             }
             self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
             return Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }));
         }
-        if let Some(pattern) = pattern {
-            return Ok(Utility::Fetched(Fetched::Complete(self.import(pattern, statement, options)?)));
+        if let Some(url) = &url {
+            return Ok(Utility::Fetched(Fetched::Complete(format!("COPY {}", self.import(url, statement, options)?))));
         }
         if options.format == CopyFormat::Parquet {
             return Err(SqlError::unsupported("COPY FROM STDIN with format \"parquet\"")
@@ -72,21 +77,19 @@ impl Session {
         Ok(Utility::Fetched(Fetched::CopyIn { columns, binary }))
     }
 
-    /// Runs a COPY FROM the objects that match a pattern. Returns the command tag.
-    fn import(&mut self, pattern: &str, statement: &CopyStatement, options: CopyOptions) -> Result<String> {
-        if !self.context.catalog()?.acts_as(self.context.role(), READ_SERVER_FILES_OID) {
-            let message = "must be superuser or have privileges of the pg_read_server_files role to COPY from a file";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-                .with_hint("COPY FROM STDIN and psql's \\copy need no such privilege."));
+    /// Runs a COPY FROM the objects that match a pattern. Returns the number of rows.
+    fn import(&mut self, url: &StoreUrl<'_>, statement: &CopyStatement, options: CopyOptions) -> Result<u64> {
+        if let Some(max_files) = options.new_files {
+            return self.import_new_files(url, statement, &options, max_files);
         }
         let engine = Arc::clone(self.engine_for("COPY from the object store")?);
         let mut load = self.start_copy_in(statement, options)?;
-        let imported = engine.import(pattern, &mut load.copy, &self.context.interrupt);
+        let imported = engine.import(url.path(), &mut load.copy, &self.context.interrupt);
         imported.map_err(|error| self.with_schema_name(error))?;
         self.finish_copy_in(load)
     }
 
-    fn start_copy_in(&mut self, written: &CopyStatement, options: CopyOptions) -> Result<Load> {
+    pub(super) fn start_copy_in(&mut self, written: &CopyStatement, options: CopyOptions) -> Result<Load> {
         let CopyRelation::Table { name: table_name, columns } = &written.relation else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
         };
@@ -129,11 +132,11 @@ impl Session {
         Ok(Load { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) })
     }
 
-    /// Returns the command tag.
-    fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<String> {
+    /// Returns the number of rows.
+    pub(super) fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<u64> {
         let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
         self.context.count_written(alluvium_planner::StatementKind::Insert, rows);
-        Ok(format!("COPY {rows}"))
+        Ok(rows)
     }
 
     /// Also answers the number of columns.
@@ -201,7 +204,7 @@ impl Session {
     }
 
     /// The table of a COPY `to` or `from`.
-    fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
+    pub(super) fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
         if name.database().is_some() {
             return Err(SqlError::unsupported("a table of another database"));
         }
@@ -240,7 +243,7 @@ impl Session {
         let Some(CopyInProgress::In(load)) = self.copy_in.take() else {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "no COPY FROM is in progress"));
         };
-        self.finish_copy_in(load)
+        self.finish_copy_in(load).map(|rows| format!("COPY {rows}"))
     }
 
     /// CopyFail: the error to report.
@@ -262,7 +265,7 @@ impl Session {
 }
 
 /// Positions of the named columns, or of all that are not dropped.
-fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
+pub(super) fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
     if names.is_empty() {
         let given = table.live_columns().filter(|(_, column)| column.generated.is_none());
         return Ok(given.map(|(position, _)| position).collect());

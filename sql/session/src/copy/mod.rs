@@ -2,5 +2,8 @@
 
 pub(crate) mod export;
 pub(crate) mod from;
+pub(crate) mod ledger;
+mod new_files;
 pub(crate) mod progress;
+pub(crate) mod stores;
 pub(crate) mod to;

@@ -109,7 +109,7 @@ impl Server {
             for table in catalog.tables().filter(|table| !table.is_partitioned()) {
                 let schema = catalog.schema_name(table.schema).unwrap_or_default();
                 let name = |kind: &str, name: &str| format!("{kind} {database}.{schema}.{name}");
-                let own = std::iter::once(table.tree).chain(table.out_of_line);
+                let own = std::iter::once(table.tree).chain(table.out_of_line).chain(table.ledger);
                 trees.extend(own.map(|tree| (tree, name("table", &table.name))));
                 trees.extend(table.indexes.iter().map(|index| (index.tree(), name("index", &index.name))));
             }

@@ -23,6 +23,8 @@ use crate::triggers::{DeferredTriggers, TriggerMark};
 pub(crate) struct Deferred {
     keys: Option<Box<DeletedKeys>>,
     pub triggers: DeferredTriggers,
+    /// Whether all constraints count as IMMEDIATE, whatever their mode.
+    pub is_overridden: bool,
     /// The number of savepoints.
     savepoints: usize,
     /// SET CONSTRAINTS commands in order: the constraints (`None` for all), and whether they are deferred.
@@ -65,7 +67,7 @@ impl Deferred {
             constraints.as_ref().is_none_or(|constraints| constraints.contains(&constraint))
         };
         match self.modes.iter().rev().find(|(constraints, _)| named(constraints)) {
-            _ if deferral == Deferral::Never => false,
+            _ if deferral == Deferral::Never || self.is_overridden => false,
             Some((_, deferred)) => *deferred,
             None => deferral == Deferral::Deferred,
         }

@@ -130,6 +130,7 @@ fn names<'t>(database: &str, catalog: &Catalog, tables: impl Iterator<Item = &'t
         };
         add(table.tree, &table.name);
         table.out_of_line.iter().for_each(|tree| add(*tree, &format!("{} (long values)", table.name)));
+        table.ledger.iter().for_each(|tree| add(*tree, &format!("{} (ledger of files)", table.name)));
         table.indexes.iter().for_each(|index| add(index.tree(), &index.name));
     }
     named

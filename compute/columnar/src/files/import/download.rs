@@ -27,6 +27,15 @@ pub(super) fn failed(error: ObjectError) -> SqlError {
     store_failed("could not read from the object store", &error)
 }
 
+/// 58P01 if the store works, and does not return this object.
+fn read_failed(error: ObjectError) -> SqlError {
+    if error.is_transient() {
+        return failed(error);
+    }
+    tracing::warn!(%error, "COPY could not read an object");
+    SqlError::new(SqlState::UNDEFINED_FILE, "the object was deleted, or the store denies access to it")
+}
+
 impl Object {
     pub(super) fn new(
         store: ObjectStore,
@@ -62,7 +71,7 @@ impl Object {
             }
             let _permit = this.requests.acquire().await;
             let replaced = || SqlError::new(SqlState::IO_ERROR, "the object was replaced while it was being read");
-            this.store.read(&this.object, range).await.map_err(failed)?.ok_or_else(replaced)
+            this.store.read(&this.object, range).await.map_err(read_failed)?.ok_or_else(replaced)
         }))
     }
 }

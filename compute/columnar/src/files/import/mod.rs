@@ -11,6 +11,7 @@
 
 mod convert;
 mod download;
+mod matches;
 mod parquet_file;
 mod shape;
 #[cfg(test)]
@@ -23,20 +24,17 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::priority::lower_priority;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser};
-use alluvium_storage::object::{ForeignObject, ObjectError, ObjectStore};
+use alluvium_storage::object::{ForeignObject, ObjectStore};
 use bytes::Bytes;
-use download::{Download, Object, failed};
-use glob::{MatchOptions, Pattern};
+use download::{Download, Object};
+pub(crate) use matches::Matches;
 use parquet_file::DecodedRows;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::execution::part::{Workers, wait};
-use crate::files::export::DIRECTORY;
 
-/// Most files of one statement.
-const MAX_FILES: usize = 100_000;
 /// Files that are read at the same time.
 const OPEN_FILES: usize = 4;
 /// Requests that one statement has in flight at most.
@@ -77,15 +75,24 @@ pub(crate) fn run(
     copy: &mut CopyIn,
     interrupt: &Interrupt,
 ) -> Result<()> {
+    let found = wait(&workers.handle(), interrupt, matches::find(store, pattern))??;
+    feed((store, workers), found, copy, interrupt)
+}
+
+fn feed(
+    (store, workers): (&ObjectStore, &Workers),
+    found: Vec<ForeignObject>,
+    copy: &mut CopyIn,
+    interrupt: &Interrupt,
+) -> Result<()> {
     let runtime = workers.handle();
-    let found = wait(&runtime, interrupt, find(store, pattern))??;
     let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MAX_REQUESTS)));
     progress.bytes_total.add(found.iter().map(ForeignObject::bytes).sum());
     let (mut found, mut open) = (found.into_iter(), VecDeque::new());
     loop {
         for object in found.by_ref().take(OPEN_FILES - open.len()) {
             let (sender, pieces) = mpsc::channel((2 * workers.partitions).clamp(4, 16));
-            open.push_back((object.key()[DIRECTORY.len()..].to_owned(), object.bytes(), pieces));
+            open.push_back((object.key().to_owned(), object.bytes(), pieces));
             let object = Object::new(store.clone(), object, runtime.clone(), requests.clone());
             start_reader(object, copy, Queue { sender, runtime: runtime.clone() })?;
         }
@@ -110,43 +117,6 @@ pub(crate) fn run(
         }
         progress.bytes_processed.add(bytes_left);
         copy.end_input()?;
-    }
-}
-
-/// The objects that match, ordered by name. 42602 for a bad pattern, 58P01 if there is none.
-async fn find(store: &ObjectStore, pattern: &str) -> Result<Vec<ForeignObject>> {
-    let invalid = |reason: &str| {
-        SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{pattern}\"")).with_detail(reason)
-    };
-    if pattern.split('/').any(|part| part.is_empty() || part.starts_with('.') || part.contains(char::is_control)) {
-        return Err(invalid("No part between slashes may be empty, begin with a dot or contain a control character."));
-    }
-    let key = format!("{DIRECTORY}{pattern}");
-    let found = match key.find(['*', '?', '[']) {
-        None => store.find(&key).await.map(|object| vec![object]),
-        Some(wildcard) => {
-            let glob =
-                Pattern::new(&key).map_err(|error| invalid(&format!("The pattern is invalid: {}.", error.msg)))?;
-            let options = MatchOptions {
-                require_literal_separator: true,
-                require_literal_leading_dot: true,
-                case_sensitive: true,
-            };
-            let below = key[..wildcard].rsplit_once('/').map_or(DIRECTORY, |(below, _)| below);
-            store.find_all(below, &|key| glob.matches_with(key, options), MAX_FILES + 1).await
-        }
-    };
-    match found {
-        Ok(found) if found.len() > MAX_FILES => Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("more than {MAX_FILES} objects match \"{pattern}\""),
-        )),
-        Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) | Err(ObjectError::NotFound { .. }) => {
-            Err(SqlError::new(SqlState::UNDEFINED_FILE, format!("no object matches \"{pattern}\""))
-                .with_hint(format!("Names are relative to {DIRECTORY} in the server's object store.")))
-        }
-        Err(error) => Err(failed(error)),
     }
 }
 

@@ -274,3 +274,74 @@ fn reads_cross_windows_and_stay_within_their_range() {
     }
     assert_eq!((download.exactly(9, 2).unwrap(), download.exactly(90, 6).unwrap()), (None, None));
 }
+
+const LOAD: &str = "COPY t FROM 'store://in/*' (NEW_FILES)";
+const STATES: &str =
+    "SELECT string_agg(substr(file, 12) || ' ' || state, ', ' ORDER BY file) FROM alluvium_loaded_files('t')";
+
+impl Bed {
+    /// Runs statements, loads the new files, and returns the values of `t`.
+    fn load_after(&mut self, statements: &str) -> String {
+        self.run(statements);
+        self.run(LOAD);
+        self.run("SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), '') FROM t").concat()
+    }
+}
+
+#[test]
+fn the_ledger_follows_the_rows_of_its_table() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    assert_eq!(bed.load_after(""), "");
+    bed.put("in/b", "2\n");
+    assert_eq!(bed.load_after(&format!("BEGIN; {LOAD}; ROLLBACK")), "2");
+    bed.put("in/a", "1\n");
+    assert_eq!(bed.load_after(&format!("BEGIN; {LOAD}; {LOAD}; COMMIT")), "1 2");
+    assert_eq!(bed.load_after("ALTER TABLE t ALTER n TYPE bigint; BEGIN; TRUNCATE t; ROLLBACK"), "1 2");
+    bed.put("in/c", "3\n");
+    assert_eq!(bed.load_after("DELETE FROM t"), "3");
+    assert_eq!(bed.load_after("TRUNCATE t"), "1 2 3");
+    assert_eq!(bed.load_after("DROP TABLE t; CREATE TABLE t (n int)"), "1 2 3");
+}
+
+#[test]
+fn bad_and_changed_files_are_recorded_and_block_no_other() {
+    let mut bed = Bed::new("CREATE TABLE t (n int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+    for (name, text) in [("in/a", "1\nx\n"), ("in/b", "2\n"), ("in/c", "3\n2\n"), ("in/d", "4\n")] {
+        bed.put(name, text);
+    }
+    bed.put(&format!("in/{}", "z".repeat(3000)), "9\n");
+    assert_eq!(bed.load_after(""), "2 4");
+    assert_eq!(bed.run(STATES), ["a failed, b loaded, c failed, d loaded"]);
+    assert_eq!(
+        bed.run("SELECT file FROM alluvium_loaded_files('t') WHERE reason LIKE '22P02%line 2%'"),
+        ["store://in/a"]
+    );
+    bed.put("in/a", "1\n");
+    bed.put("in/d", "5\n");
+    assert_eq!(bed.load_after("DELETE FROM t WHERE n = 2"), "1 4");
+    assert_eq!(bed.run(STATES), ["a loaded, b loaded, c failed, d changed"]);
+    let retry = "SELECT alluvium_forget_file('t', file) FROM alluvium_loaded_files('t') WHERE state <> 'loaded'";
+    assert_eq!(bed.load_after(retry), "1 2 3 4 5");
+}
+
+#[test]
+fn runs_are_bounded_and_span_batches() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    (0..=matches::BATCH_FILES).for_each(|n| bed.put(&format!("in/{n}"), n.to_string()));
+    assert_eq!(bed.run("COPY t FROM 'store://in/*' (NEW_FILES, MAX_FILES 7); SELECT count(*) FROM t"), ["7"]);
+    bed.load_after("");
+    assert_eq!(bed.run("SELECT count(*), count(DISTINCT n) FROM t"), ["1001|1001"]);
+}
+
+#[test]
+fn new_files_has_its_refusals_also_without_files() {
+    let mut bed = Bed::new("CREATE TABLE t (n int); CREATE ROLE clerk IN ROLE pg_read_server_files");
+    bed.fails("TO 'store://a' (NEW_FILES)", "0A000", "");
+    bed.fails("FROM STDIN (NEW_FILES)", "0A000", "");
+    bed.fails("FROM 'store://a' (MAX_FILES 1)", "22023", "");
+    bed.fails("FROM 'store://a' (NEW_FILES, MAX_FILES 100001)", "22023", "");
+    bed.run("SET ROLE clerk");
+    for statement in [LOAD, STATES, "SELECT alluvium_forget_file('t', '')"] {
+        assert_eq!(try_run(&mut bed.session, statement).unwrap_err().code(), "42501", "{statement}");
+    }
+}

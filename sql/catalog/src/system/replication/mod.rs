@@ -2,4 +2,5 @@
 
 pub(super) mod definitions;
 pub(super) mod slots;
+pub(super) mod stores;
 pub(super) mod subscriptions;

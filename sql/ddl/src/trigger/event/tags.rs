@@ -15,7 +15,7 @@ pub fn fires_event_triggers(statement: &Ddl) -> bool {
 /// Objects of the whole cluster are not covered. Neither are event triggers, so that a broken one can be dropped.
 fn is_covered(kind: ObjectKind) -> bool {
     use ObjectKind::*;
-    !matches!(kind, Database | EventTrigger | Parameter | Role | Tablespace)
+    !matches!(kind, Database | EventTrigger | Parameter | Role | Store | Tablespace)
 }
 
 /// Whether the commands of a tag fire event triggers; `None` for an unknown tag.

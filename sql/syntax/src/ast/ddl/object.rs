@@ -36,6 +36,7 @@ phrases! {
         Sequence = "SEQUENCE",
         Server = "SERVER",
         Statistics = "STATISTICS",
+        Store = "STORE",
         Subscription = "SUBSCRIPTION",
         Table = "TABLE",
         Tablespace = "TABLESPACE",

@@ -111,7 +111,7 @@ impl Parser<'_> {
             Some(
                 found @ (
                     Sequence | Function | Procedure | Routine | Database | Domain | Language | Parameter | Schema
-                    | Tablespace | Type,
+                    | Store | Tablespace | Type,
                     _,
                 ),
             ) if self.is_name_at(1, |category| category != Category::Reserved) => found,

@@ -24,7 +24,12 @@ impl Parser<'_> {
         if self.eat([Kw::Procedural, Kw::Language]) {
             return Ok(ObjectKind::Language);
         }
-        if self.at(Kw::Parameter) { self.unexpected() } else { self.expect_phrase() }
+        // Only GRANT and REVOKE name these.
+        if matches!(self.phrase_at(0), Some((ObjectKind::Parameter | ObjectKind::Store, _))) {
+            self.unexpected()
+        } else {
+            self.expect_phrase()
+        }
     }
 
     /// The words that identify an object, after its kind.
@@ -32,7 +37,7 @@ impl Parser<'_> {
         use ObjectKind::*;
         Ok(match kind {
             AccessMethod | Database | EventTrigger | Extension | ForeignDataWrapper | Language | Publication | Role
-            | Schema | Server | Subscription | Tablespace => ObjectAddress::Name(self.ident()?.into()),
+            | Schema | Server | Store | Subscription | Tablespace => ObjectAddress::Name(self.ident()?.into()),
             Table
             | Index
             | Sequence
@@ -176,7 +181,7 @@ impl Parser<'_> {
     /// Whether the statement ends in an [`ObjectAction`] that objects of this kind have.
     pub(super) fn ends_in_object_action(&self, kind: ObjectKind) -> bool {
         use ObjectKind::*;
-        if matches!(kind, AccessMethod | Cast | Column | Constraint | Parameter | Transform) {
+        if matches!(kind, AccessMethod | Cast | Column | Constraint | Parameter | Store | Transform) {
             return false;
         }
         let is_end = |places: &usize| matches!(self.peek_at(*places), Tk::Semicolon | Tk::End | Tk::Error);

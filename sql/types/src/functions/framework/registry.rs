@@ -68,6 +68,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::containers::range::USER_DEFINED,
     crate::functions::strings::regexp::FUNCTIONS,
     crate::functions::system::session::FUNCTIONS,
+    crate::functions::system::ingest::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,
     crate::functions::extensions::citext::FUNCTIONS,
 ];
@@ -92,6 +93,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     crate::functions::system::administration::TABLE_FUNCTIONS,
     crate::functions::containers::array::TABLE_FUNCTIONS,
     crate::functions::system::check::TABLE_FUNCTIONS,
+    crate::functions::system::ingest::TABLE_FUNCTIONS,
     crate::functions::input::TABLE_FUNCTIONS,
     crate::extension::snapshot::TABLE_FUNCTIONS,
     crate::functions::extensions::hstore::TABLE_FUNCTIONS,

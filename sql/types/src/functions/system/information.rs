@@ -25,6 +25,14 @@ pub trait SystemInformation: Send + Sync {
     fn replication_slots(&self) -> Result<Vec<super::replication::SlotEntry>> {
         Ok(Vec::new())
     }
+    /// The named stores of the cluster.
+    fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>> {
+        Ok(Vec::new())
+    }
+    /// The rows of `alluvium_loaded_files`.
+    fn loaded_files(&self, table: Oid) -> Result<crate::functions::FunctionRows> {
+        Err(SqlError::unsupported("reading a ledger of files without a session"))
+    }
     /// Running COPY statements, for `pg_stat_progress_copy`.
     fn copies(&self) -> Vec<CopyEntry> {
         Vec::new()

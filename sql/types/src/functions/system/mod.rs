@@ -5,6 +5,7 @@ pub(crate) mod advisory;
 pub(crate) mod check;
 pub(crate) mod hierarchy;
 pub mod information;
+pub mod ingest;
 pub(crate) mod locator;
 pub(crate) mod privileges;
 pub mod replication;

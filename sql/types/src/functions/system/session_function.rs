@@ -24,6 +24,7 @@ macro_rules! session_functions {
 session_functions! {
     Acldefault "acldefault",
     Age "age",
+    AlluviumForgetFile "alluvium_forget_file",
     ColDescription "col_description",
     CurrentCatalog "current_catalog",
     CurrentDatabase "current_database",

@@ -1,0 +1,73 @@
+//! The named stores of the cluster, for COPY. Each statement reads the record anew, so a removal takes effect at once.
+
+use std::collections::BTreeMap;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::unsupervised;
+use alluvium_cluster::{NamedStore, Refusal, Storage};
+use alluvium_compute::blocking::block_on;
+use alluvium_failover::Clients;
+use alluvium_session::NamedStores;
+use alluvium_storage::object::{Bucket, ObjectStore};
+use alluvium_types::functions::system::ingest::StoreEntry;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::process::shell;
+
+/// Clients that are kept, with their connections.
+const MAX_CLIENTS: usize = 16;
+
+/// See the module.
+pub struct ClusterStores {
+    storage: Storage,
+    clients: Mutex<BTreeMap<String, (Bucket, ObjectStore)>>,
+    runtime: Handle,
+}
+
+impl ClusterStores {
+    /// To be called within a tokio runtime.
+    pub fn new(clients: &Clients) -> Self {
+        let Clients { log, metadata, pages } = clients.clone();
+        let storage = Storage::new(log, metadata, pages, shell::clock_since_1970);
+        Self { storage, clients: Mutex::default(), runtime: Handle::current() }
+    }
+
+    fn client(&self, name: &str, bucket: Bucket) -> Result<ObjectStore, String> {
+        let mut clients = self.clients.lock();
+        if let Some((_, client)) = clients.get(name).filter(|(known, _)| *known == bucket) {
+            return Ok(client.clone());
+        }
+        if clients.len() >= MAX_CLIENTS {
+            clients.pop_first();
+        }
+        let client = bucket.open_foreign(shell::retry_policy())?;
+        clients.insert(name.to_owned(), (bucket, client.clone()));
+        Ok(client)
+    }
+}
+
+fn failed(refusal: Refusal) -> SqlError {
+    SqlError::new(SqlState::IO_ERROR, format!("could not read the named stores: {}", refusal.message))
+}
+
+impl NamedStores for ClusterStores {
+    fn list(&self) -> Result<Vec<StoreEntry>> {
+        let stores = block_on(&self.runtime, self.storage.stores())?.map_err(failed)?;
+        let entry =
+            |store: NamedStore| Some(StoreEntry { url: store.bucket?.url, name: store.name, id: store.created_us });
+        Ok(stores.into_iter().filter_map(entry).collect())
+    }
+
+    fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>> {
+        let Some(store) = block_on(&self.runtime, self.storage.store(name))?.map_err(failed)? else { return Ok(None) };
+        let Some(bucket) = store.bucket else {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("store \"{name}\" has been removed")));
+        };
+        let entry = StoreEntry { name: store.name, id: store.created_us, url: bucket.url.clone() };
+        let client = unsupervised(|| self.client(name, bucket)).map_err(|reason| {
+            SqlError::new(SqlState::IO_ERROR, format!("could not open store \"{name}\": {reason}"))
+        })?;
+        Ok(Some((entry, client)))
+    }
+}

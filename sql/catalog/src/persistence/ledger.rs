@@ -1,0 +1,70 @@
+//! The rows of a table's ledger of files. The key is the file's URL, and the value a [`LedgerEntry`] as JSON.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The outcome for a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileState {
+    /// Its rows were inserted.
+    Loaded,
+    /// Its rows were inserted, and it has been replaced since. It is not read again.
+    Changed,
+    /// Its contents were refused. It is read again when it has been replaced.
+    Failed,
+    /// The store lists it, and refuses to return it. Every run tries again.
+    Unreadable,
+}
+
+impl FileState {
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Loaded => "loaded",
+            Self::Changed => "changed",
+            Self::Failed => "failed",
+            Self::Unreadable => "unreadable",
+        }
+    }
+}
+
+/// The record of the version of a file that was read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerEntry {
+    pub state: FileState,
+    /// Without quotes; `None` if the store gave none.
+    pub e_tag: Option<String>,
+    pub bytes: u64,
+    /// The number of rows inserted.
+    pub rows: u64,
+    /// Microseconds since 2000-01-01 UTC.
+    pub read_us: i64,
+    /// The explanation of any state but [`FileState::Loaded`].
+    pub reason: Option<String>,
+}
+
+impl LedgerEntry {
+    /// Its stored form.
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("an entry has only texts and numbers").into()
+    }
+
+    /// Reads the stored form. XX001 if it is damaged.
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        serde_json::from_slice(bytes)
+            .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, format!("ledger entry is damaged: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_stable_and_damage_is_found() {
+        let stored = br#"{"state":"Loaded","e_tag":"7","bytes":4,"rows":2,"read_us":1,"reason":null}"#;
+        assert_eq!(LedgerEntry::decode(stored).unwrap().encode(), stored[..]);
+        assert_eq!(LedgerEntry::decode(&stored[..20]).unwrap_err().code(), "XX001");
+    }
+}

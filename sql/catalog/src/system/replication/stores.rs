@@ -1,0 +1,23 @@
+//! The view of the named stores that the current role may use.
+
+use alluvium_base::error::Result;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+
+use crate::security::acl::Securable;
+use crate::system::SystemContext;
+use crate::system::rows::{Rows, acl_items, row, system_views};
+
+system_views! { "pg_catalog"
+    12930 alluvium_stores = alluvium_stores {
+        name: TEXT, url: TEXT, acl: TEXT_ARRAY
+    }
+}
+
+fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let (catalog, role) = (context.catalog, context.information().current_role());
+    for store in context.information().named_stores()?.iter().filter(|store| catalog.may_use_store(role, store)) {
+        let acl = catalog.acl_items(Securable::Store, BOOTSTRAP_ROLE_OID, catalog.store_privileges(store), None);
+        row!(rows, name: &store.name, url: &store.url, acl: acl_items(acl));
+    }
+    Ok(())
+}

@@ -1,0 +1,15 @@
+//! Creation of a table's ledger of files.
+
+use alluvium_base::error::Result;
+use alluvium_catalog::Table;
+use alluvium_storage::TreeId;
+
+use crate::{DdlContext, in_statement};
+
+/// Gives a table an empty ledger. The caller has read the descriptor under a SHARE UPDATE EXCLUSIVE lock.
+pub fn create_ledger(table: &Table, context: &DdlContext<'_>) -> Result<TreeId> {
+    in_statement(context, |work| {
+        let tree = context.transaction.create_tree()?;
+        work.put_table(Table { ledger: Some(tree), ..table.clone() }).map(|()| tree)
+    })
+}

@@ -1,0 +1,102 @@
+//! A table's ledger of files: its lock, and the functions that read it and remove entries.
+//!
+//! Every writer of a ledger holds the table's SHARE UPDATE EXCLUSIVE lock, so entries need no locks of their own.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, TableLockMode, Transaction, WaitPolicy};
+use alluvium_catalog::persistence::ledger::LedgerEntry;
+use alluvium_catalog::{Oid, Table, denied};
+use alluvium_types::functions::FunctionRows;
+use alluvium_types::functions::system::information::SystemInformation;
+use alluvium_types::{Datum, Row};
+
+use crate::SessionContext;
+
+/// The longest URL of a file, which is the key of its entry.
+pub(super) const MAX_URL_BYTES: usize = 2048;
+
+impl SessionContext {
+    fn ledger_transaction(&self) -> Result<Arc<dyn Transaction>> {
+        self.interrupt.suspension.forbid();
+        self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))
+    }
+
+    fn ledger_table(&self, oid: Oid) -> Result<Arc<Table>> {
+        let table = self.catalog()?.table(oid).cloned();
+        table.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("table with OID {oid} does not exist")))
+    }
+
+    /// Takes the lock of a ledger's writers, and returns the table as it is then.
+    pub(super) fn lock_ledger(&self, table: Oid, command: &str) -> Result<Arc<Table>> {
+        let transaction = self.ledger_transaction()?;
+        if transaction.options().read_only {
+            let message = format!("cannot execute {command} in a read-only transaction");
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        self.note_work(true, true);
+        transaction.lock_table(
+            self.lock_space | u64::from(table),
+            TableLockMode::ShareUpdateExclusive,
+            WaitPolicy::Block,
+        )?;
+        self.ledger_table(table)
+    }
+
+    /// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
+    pub(crate) fn forget_file(&self, oid: Oid, url: &str) -> Result<bool> {
+        let table = self.ledger_table(oid)?;
+        if !self.catalog()?.acts_as(self.role(), table.owner) {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("must be owner of table {}", table.name),
+            ));
+        }
+        let Some(ledger) = self.lock_ledger(oid, "alluvium_forget_file()")?.ledger else { return Ok(false) };
+        let statement = self.ledger_transaction()?.begin_statement_at_newest()?;
+        let exists = url.len() <= MAX_URL_BYTES && statement.get(ledger, url.as_bytes())?.is_some();
+        if exists {
+            statement.delete(ledger, url.as_bytes())?;
+        }
+        statement.finish();
+        Ok(exists)
+    }
+
+    /// `alluvium_loaded_files`. Reasons quote rows, so the role must be allowed to read all of the table.
+    pub(crate) fn ledger_rows(&self, oid: Oid) -> Result<FunctionRows> {
+        let (transaction, table) = (self.ledger_transaction()?, self.ledger_table(oid)?);
+        if !self.may_read(oid, None) {
+            return Err(denied("table", &table.name));
+        }
+        if !self.server.store.is_standby() {
+            transaction.lock_table(self.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
+        }
+        // The snapshot comes first: a tree that is newer reads as empty, but one that was dropped before it cannot be read.
+        let statement = transaction.begin_query()?;
+        statement.fix_snapshot()?;
+        let Some(ledger) = self.ledger_table(oid)?.ledger else { return Ok(Box::new(std::iter::empty())) };
+        let mut cursor = statement.scan(ledger, KeyRange::ALL, Direction::Forward)?;
+        let guards = (statement, self.use_tables(std::iter::once(oid)));
+        Ok(Box::new(std::iter::from_fn(move || {
+            let _guards = &guards;
+            match cursor.advance() {
+                Ok(found) => found.then(|| row(cursor.key(), cursor.value())),
+                Err(error) => Some(Err(error)),
+            }
+        })))
+    }
+}
+
+fn row(key: &[u8], value: &[u8]) -> Result<Row> {
+    let entry = LedgerEntry::decode(value)?;
+    Ok(vec![
+        Datum::text(String::from_utf8_lossy(key)),
+        Datum::text(entry.state.name()),
+        entry.e_tag.map_or(Datum::Null, Datum::text),
+        Datum::Int8(entry.bytes.cast_signed()),
+        Datum::Int8(entry.rows.cast_signed()),
+        Datum::Timestamptz(entry.read_us),
+        entry.reason.map_or(Datum::Null, Datum::text),
+    ])
+}

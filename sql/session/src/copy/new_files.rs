@@ -1,0 +1,215 @@
+//! `COPY … FROM 'store://…' (NEW_FILES)`: loads the files that the table's ledger lacks.
+//!
+//! A file's rows and its entry are in one transaction. Each run lists all names, since a file may appear late, and looks them up one
+//! batch at a time. Each file is a COPY of its own in a subtransaction, so a bad one leaves no rows and stops no other.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
+use alluvium_catalog::{Oid, Privilege, Table};
+use alluvium_executor::copy::CopyOptions;
+use alluvium_executor::engine::Listing;
+use alluvium_storage::TreeId;
+use alluvium_storage::object::ForeignObject;
+use alluvium_syntax::ast::{CopyRelation, CopyStatement, Ident, QualifiedName};
+
+use super::from::column_positions;
+use super::ledger::MAX_URL_BYTES;
+use super::stores::StoreUrl;
+use crate::runner::Runner;
+use crate::{Session, Severity};
+
+/// The length at which each line of an entry's reason is cut.
+const MAX_REASON_BYTES: usize = 1024;
+
+impl Session {
+    /// Runs the statement, and returns the number of rows.
+    pub(super) fn import_new_files(
+        &mut self,
+        url: &StoreUrl<'_>,
+        statement: &CopyStatement,
+        options: &CopyOptions,
+        max_files: u32,
+    ) -> Result<u64> {
+        let CopyRelation::Table { name, columns } = &statement.relation else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY query cannot be used with FROM"));
+        };
+        let (runner, engine) = (self.runner()?.clone(), Arc::clone(self.engine_for("COPY from the object store")?));
+        let table = self.lock_for_new_files(name, columns)?;
+        let ledger = match table.ledger {
+            Some(ledger) => ledger,
+            None => runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?,
+        };
+        let listing = engine.list(url.path(), &self.context.interrupt)?;
+        let mut run =
+            Run { session: self, runner, statement, options, listing, table: (name, table.oid), ledger, rows: 0 };
+        run.load_all(url.root, max_files)?;
+        Ok(run.rows)
+    }
+
+    /// The table, with its ledger locked. Privileges are checked first, because a run without files plans no INSERT.
+    fn lock_for_new_files(&self, name: &QualifiedName, columns: &[Ident]) -> Result<Arc<Table>> {
+        let (table, catalog, role) = (self.copied_table(name, "to")?, self.context.catalog()?, self.context.role());
+        if catalog.table(table.oid).is_none() || table.tree.is_temporary() {
+            return Err(SqlError::unsupported("COPY with NEW_FILES into a view or a temporary table"));
+        }
+        catalog.require_schema_privilege(role, table.schema, Privilege::Usage)?;
+        let positions = column_positions(&table, columns)?;
+        let may_insert = |column: &usize| catalog.has_column_privilege(role, table.oid, *column, Privilege::Insert);
+        if positions.is_empty() || !positions.iter().all(may_insert) {
+            catalog.require_privilege(role, table.oid, Privilege::Insert)?;
+        }
+        self.context.lock_ledger(table.oid, "COPY FROM")
+    }
+}
+
+/// One execution of the statement.
+struct Run<'a> {
+    session: &'a mut Session,
+    runner: Runner,
+    statement: &'a CopyStatement,
+    options: &'a CopyOptions,
+    listing: Box<dyn Listing>,
+    table: (&'a QualifiedName, Oid),
+    ledger: TreeId,
+    rows: u64,
+}
+
+/// A file that is to be loaded, or marked as changed.
+struct Candidate {
+    url: String,
+    object: ForeignObject,
+    known: Option<LedgerEntry>,
+}
+
+impl Run<'_> {
+    fn load_all(&mut self, root: &str, max_files: u32) -> Result<()> {
+        let mut recorded = 0;
+        loop {
+            let batch = self.listing.next_batch()?;
+            if batch.is_empty() {
+                return Ok(());
+            }
+            for candidate in self.candidates(root, batch)? {
+                if recorded == max_files {
+                    self.warn(
+                        format!("COPY has stopped after {max_files} files"),
+                        "The next run loads more. See MAX_FILES.",
+                    );
+                    return Ok(());
+                }
+                recorded += u32::from(self.settle(candidate)?);
+            }
+        }
+    }
+
+    fn candidates(&self, root: &str, batch: Vec<ForeignObject>) -> Result<Vec<Candidate>> {
+        // An older snapshot could miss the entries of the run that held the lock before.
+        let (statement, mut candidates) = (self.runner.transaction.begin_statement_at_newest()?, Vec::new());
+        for object in batch {
+            let url = format!("{root}{}", object.key());
+            if url.len() > MAX_URL_BYTES {
+                self.warn(format!("skipping file \"{url}\""), "Its name is too long.");
+                continue;
+            }
+            let known =
+                statement.get(self.ledger, url.as_bytes())?.map(|value| LedgerEntry::decode(&value)).transpose()?;
+            if known.as_ref().is_none_or(|entry| is_outdated(entry, &object)) {
+                candidates.push(Candidate { url, object, known });
+            }
+        }
+        statement.finish();
+        Ok(candidates)
+    }
+
+    /// Loads or marks a file. Returns whether its entry has changed.
+    fn settle(&mut self, Candidate { url, object, known }: Candidate) -> Result<bool> {
+        let was_unreadable = known.as_ref().is_some_and(|entry| entry.state == FileState::Unreadable);
+        let entry = match known.filter(|entry| entry.state == FileState::Loaded) {
+            Some(loaded) => {
+                let reason = Some("the file was replaced after it had been loaded".to_owned());
+                LedgerEntry { state: FileState::Changed, reason, ..loaded }
+            }
+            None => self.load(object)?,
+        };
+        if let Some(reason) = &entry.reason {
+            self.warn(format!("skipping file \"{url}\""), reason);
+        }
+        if was_unreadable && entry.state == FileState::Unreadable {
+            return Ok(false);
+        }
+        // A trigger, or the renaming of a schema, may have given the name another meaning.
+        let table = self.session.copied_table(self.table.0, "to")?;
+        if table.oid != self.table.1 || table.ledger != Some(self.ledger) {
+            let message = format!("table \"{}\" was replaced during COPY", table.name);
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+        let statement = self.runner.transaction.begin_statement()?;
+        statement.put(self.ledger, url.as_bytes(), entry.encode())?;
+        statement.finish();
+        Ok(true)
+    }
+
+    /// Loads one file in a subtransaction. An error that is not caused by the file ends the run.
+    fn load(&mut self, object: ForeignObject) -> Result<LedgerEntry> {
+        let context = self.runner.context.clone();
+        let (e_tag, bytes, read_us) = (object.e_tag().map(str::to_owned), object.bytes(), (context.server.clock)());
+        let savepoint = self.runner.savepoint();
+        // A violation that is found at commit would fail every run.
+        let was_overridden = std::mem::replace(&mut context.deferred().is_overridden, true);
+        let outcome = self.session.start_copy_in(self.statement, self.options.clone()).map(|mut load| {
+            self.listing.import(object, &mut load.copy).and_then(|()| self.session.finish_copy_in(load))
+        });
+        context.deferred().is_overridden = was_overridden;
+        if !matches!(outcome, Ok(Ok(_))) {
+            self.runner.rollback_to(&savepoint);
+        }
+        self.runner.release(&savepoint);
+        let (state, rows, reason) = match outcome? {
+            Ok(rows) => (FileState::Loaded, rows, None),
+            Err(error) => match state_after(&error) {
+                Some(state) => (state, 0, Some(reason(&error))),
+                None => return Err(error),
+            },
+        };
+        context.interrupt.check()?;
+        self.rows += rows;
+        Ok(LedgerEntry { state, e_tag, bytes, rows, read_us, reason })
+    }
+
+    fn warn(&self, message: String, detail: &str) {
+        self.session.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message).with_detail(detail));
+    }
+}
+
+/// Whether a listed file needs work although it has an entry.
+fn is_outdated(entry: &LedgerEntry, object: &ForeignObject) -> bool {
+    match entry.state {
+        FileState::Changed => false,
+        FileState::Unreadable => true,
+        FileState::Loaded | FileState::Failed => {
+            entry.bytes != object.bytes()
+                || entry.e_tag.as_deref().zip(object.e_tag()).is_some_and(|(old, new)| old != new)
+        }
+    }
+}
+
+/// The state of a file whose load has failed; `None` if the cause is not the file: an outage, a lock, a privilege, a cancellation.
+fn state_after(error: &SqlError) -> Option<FileState> {
+    match (&error.code()[..2], error.code()) {
+        (_, "58P01") => Some(FileState::Unreadable),
+        // Unsupported encodings, bad values, violations, limits, and the exceptions of triggers.
+        ("0A" | "21" | "22" | "23" | "44" | "54" | "P0", _) => Some(FileState::Failed),
+        // The columns of a Parquet file do not fit.
+        (_, "42702" | "42703" | "42804") => Some(FileState::Failed),
+        _ => None,
+    }
+}
+
+fn reason(error: &SqlError) -> String {
+    let fields = error.fields();
+    let lines = [Some(error.message()), fields.detail.as_deref(), fields.context.as_deref()];
+    let cut = lines.into_iter().flatten().map(|line| &line[..line.floor_char_boundary(MAX_REASON_BYTES)]);
+    format!("{}: {}", error.code(), cut.collect::<Vec<_>>().join("\n")).replace('\0', "")
+}

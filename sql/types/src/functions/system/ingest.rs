@@ -1,0 +1,39 @@
+//! Named stores, and the functions for the ledger of `COPY … (NEW_FILES)`.
+
+use crate::functions::framework::define::session;
+use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
+use crate::{DataType as T, Datum};
+
+/// A named store as SQL knows it, without its credentials.
+#[derive(Clone, Debug)]
+pub struct StoreEntry {
+    /// The name in `store://NAME/…`.
+    pub name: String,
+    /// Tells it from earlier stores of the same name.
+    pub id: u64,
+    /// The bucket and the prefix.
+    pub url: String,
+}
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] =
+    &[session(F::AlluviumForgetFile, &[T::REGCLASS, T::TEXT], T::BOOL).volatile()];
+
+/// The signatures of those that return sets.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
+    name: "alluvium_loaded_files",
+    args: &[T::REGCLASS],
+    columns: &[
+        ("file", T::TEXT),
+        ("state", T::TEXT),
+        ("etag", T::TEXT),
+        ("bytes", T::INT8),
+        ("row_count", T::INT8),
+        ("read_at", T::TIMESTAMPTZ),
+        ("reason", T::TEXT),
+    ],
+    open: |context, args| match args {
+        [Datum::Oid(table)] => context.session.system_information().loaded_files(*table),
+        _ => Ok(Box::new(std::iter::empty())),
+    },
+}];
