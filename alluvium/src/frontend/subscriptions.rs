@@ -53,7 +53,7 @@ impl SubscriptionHost for BranchSubscriptions {
     }
 }
 
-/// Starts the subscriptions of a primary.
+/// Starts the subscriptions and the jobs of a primary.
 pub fn launch(server: &Arc<Server>) -> Result<Option<Launcher>, String> {
     Launcher::start(server).map_err(|error| format!("cannot start subscriptions: {error}"))
 }

@@ -1,4 +1,4 @@
-//! [`Launcher`]: keeps one worker running for each enabled subscription of a primary.
+//! [`Launcher`]: keeps one worker running for each enabled subscription of a primary, and gives each due job of `pg_cron` a thread.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
-use alluvium_session::Server;
+use alluvium_session::{Scheduler, Server};
 use tokio::runtime::Handle;
 
 use crate::worker::{Worker, no_thread, sql_thread};
 
-/// The time between two looks at the catalog's version.
+/// The time between two looks at the catalog's version and at the schedules.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,6 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Launcher {
     interrupt: Arc<Interrupt>,
     has_workers: Arc<AtomicBool>,
+    scheduler: Arc<Scheduler>,
     thread: Thread,
 }
 
@@ -34,21 +35,28 @@ impl Launcher {
             return Ok(None);
         }
         let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::<AtomicBool>::default());
-        let workers = Workers { server: server.clone(), runtime: Handle::current(), running: BTreeMap::new() };
+        let scheduler = Arc::new(Scheduler::new(server.clone()));
+        let workers = Workers {
+            server: server.clone(),
+            scheduler: scheduler.clone(),
+            runtime: Handle::current(),
+            running: BTreeMap::new(),
+        };
         let shared = (interrupt.clone(), has_workers.clone());
         let thread = sql_thread("launcher").spawn(move || workers.run(&shared.0, &shared.1)).map_err(no_thread)?;
-        Ok(Some(Self { interrupt, has_workers, thread: thread.thread().clone() }))
+        Ok(Some(Self { interrupt, has_workers, scheduler, thread: thread.thread().clone() }))
     }
 
-    /// Whether a subscription is running or retrying. The compute must not be suspended then.
+    /// Whether a subscription is running or retrying, or a job is scheduled. The compute must not be suspended then.
     pub fn has_workers(&self) -> bool {
-        self.has_workers.load(Ordering::Relaxed)
+        self.has_workers.load(Ordering::Relaxed) || self.scheduler.has_work()
     }
 }
 
 impl Drop for Launcher {
     fn drop(&mut self) {
         self.interrupt.raise(InterruptReason::Shutdown);
+        self.scheduler.stop();
         self.thread.unpark();
     }
 }
@@ -56,6 +64,7 @@ impl Drop for Launcher {
 struct Workers {
     server: Arc<Server>,
     runtime: Handle,
+    scheduler: Arc<Scheduler>,
     running: BTreeMap<Oid, (Arc<Worker>, JoinHandle<()>)>,
 }
 
@@ -77,9 +86,23 @@ impl Workers {
                 }
                 has_workers.store(!self.running.is_empty(), Ordering::Relaxed);
             }
+            self.start_jobs();
             std::thread::park_timeout(pause);
         }
         self.running.values().for_each(|(worker, _)| worker.stop());
+    }
+
+    fn start_jobs(&self) {
+        for run in self.scheduler.tick() {
+            let runtime = self.runtime.clone();
+            let started = sql_thread("job").spawn(move || {
+                let _runtime = runtime.enter();
+                run.run();
+            });
+            if let Err(error) = started {
+                tracing::warn!(%error, "cannot start the thread of a job");
+            }
+        }
     }
 
     /// Stops the workers of changed subscriptions, and starts missing ones. False while a stopped worker has not ended, since its

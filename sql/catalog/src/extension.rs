@@ -4,8 +4,39 @@ use std::sync::Arc;
 
 use alluvium_types::DataType;
 use alluvium_types::functions::extensions::extension_of_function;
+use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Extension, Oid, PG_CATALOG_OID};
+use super::security::acl::Securable;
+use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID, class};
+
+/// A schema, relation or function that the script of an extension has created.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExtensionMember {
+    pub kind: Securable,
+    pub oid: Oid,
+    /// The privileges at the end of the script. Dumps have only later changes.
+    pub initial_privileges: Vec<Grant>,
+    /// Whether dumps have its rows or its position.
+    pub is_dumped: bool,
+}
+
+impl ExtensionMember {
+    /// The system catalog that lists it.
+    pub(crate) fn class(&self) -> Oid {
+        match self.kind {
+            Securable::Schema => class::SCHEMA,
+            Securable::Function => class::FUNCTION,
+            _ => class::RELATION,
+        }
+    }
+}
+
+impl Extension {
+    /// Whether its script has created an object.
+    pub fn has_member(&self, oid: Oid) -> bool {
+        self.members.iter().any(|member| member.oid == oid)
+    }
+}
 
 impl Catalog {
     /// The extension of a name, if it has been created.

@@ -70,6 +70,7 @@ pub use descriptor::{
     INFORMATION_SCHEMA_OID, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid,
     PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, View,
 };
+pub use extension::ExtensionMember;
 pub use functions::definition::Constraint;
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use relations::inheritance::{

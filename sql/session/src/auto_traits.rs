@@ -36,6 +36,7 @@ const _: fn(&Server) = check_fields!(
     exported_snapshots,
     copies,
     stores,
+    jobs,
     subscription_host,
     subscription_monitors,
     channels,

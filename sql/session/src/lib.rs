@@ -53,6 +53,7 @@ mod context;
 mod copy;
 mod cursors;
 mod format;
+mod jobs;
 mod monitoring;
 mod nested;
 mod notifications;
@@ -87,6 +88,7 @@ pub use context::SessionContext;
 pub use copy::stores::NamedStores;
 pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
+pub use jobs::{JobRun, JobStatus, Scheduler};
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;
@@ -129,6 +131,8 @@ pub struct Server {
     copies: copy::progress::RunningCopies,
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
     subscription_monitors: replication::subscriptions::status::Monitors,
+    /// The jobs of `pg_cron`, as the scheduler has last read them.
+    jobs: parking_lot::Mutex<Arc<Vec<JobStatus>>>,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -162,6 +166,7 @@ impl Server {
             copies: Default::default(),
             subscription_host: None,
             subscription_monitors: Default::default(),
+            jobs: Default::default(),
             engine: None,
             history: None,
             slots: None,
@@ -253,6 +258,8 @@ pub struct Session {
     /// Rows that searches of the statement that begins now may read.
     allowance: u32,
     restart: statements::restart::Restart,
+    /// The receipt that each commit writes, if the session runs a job.
+    receipt: Option<Box<jobs::receipt::Receipt>>,
     /// The running request, if its end may have to be logged.
     logged: Option<monitoring::statement_log::LoggedRequest>,
 }
@@ -279,6 +286,7 @@ impl Session {
 
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
+        self.receipt = None;
         self.end_attempts();
         self.portals.clear();
         self.context.cursors.retain(|_| false);

@@ -126,6 +126,8 @@ impl SessionFunctions for SessionContext {
             (F::AlluviumForgetFile, [Datum::Oid(table), Datum::Text(url)]) => {
                 self.forget_file(*table, url).map(Datum::Bool)
             }
+            (F::AlluviumHome, []) => self.home().map(Datum::text),
+            (F::AlluviumInvoker, []) => self.role_name(self.invoker()).map(Datum::text),
             (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
             (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
                 Ok(value) => Ok(Datum::text(value)),

@@ -644,10 +644,12 @@ ALTER DOMAIN positive ADD CONSTRAINT small CHECK (VALUE < 1000);
 SELECT 5::positive;
 DROP DOMAIN positive CASCADE;
 
-= Extensions: btree_gin, btree_gist, pg_trgm, pgcrypto (digests and crypt), plpgsql, unaccent, uuid-ossp
+= Extensions: btree_gin, btree_gist, pg_cron, pg_trgm, pgcrypto (digests and crypt), plpgsql, unaccent, uuid-ossp
 CREATE EXTENSION IF NOT EXISTS "uuid-ossp" WITH SCHEMA public;
 SELECT public.uuid_generate_v4();
 DROP EXTENSION "uuid-ossp";
+CREATE EXTENSION pg_cron;
+DROP EXTENSION pg_cron;
 
 = Types of the extensions citext, hstore and ltree
 SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a', 'a.b'::ltree ~ '*.b';

@@ -695,6 +695,9 @@ pub struct Extension {
     pub owner: Oid,
     pub schema: Oid,
     pub version: String,
+    /// The objects that its script has created, if it has one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<crate::ExtensionMember>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

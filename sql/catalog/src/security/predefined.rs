@@ -63,5 +63,5 @@ pub fn roles() -> impl Iterator<Item = Role> {
 /// The extension `plpgsql`. Its OID is below those of users' objects, so pg_dump leaves it out.
 pub fn plpgsql() -> Extension {
     let (name, version) = ("plpgsql".to_owned(), "1.0".to_owned());
-    Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version }
+    Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version, members: Vec::new() }
 }

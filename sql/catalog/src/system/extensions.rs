@@ -9,7 +9,7 @@ use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, exte
 
 use super::SystemContext;
 use super::routines::{operators, with_extensions};
-use super::rows::{Rows, row, system_views};
+use super::rows::{Rows, oid_array, row, system_views, text_array_or_null};
 use crate::{Oid, OperatorClass, PG_CATALOG_OID, class};
 
 system_views! { "pg_catalog"
@@ -34,7 +34,13 @@ pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, O
         return Vec::new();
     }
     let wanted = MEMBERS.iter().filter(|(_, oid, _)| context.wants_oid(*oid));
-    wanted.filter_map(|&(class, oid, name)| Some((class, oid, context.catalog.extension_named(name)?.oid))).collect()
+    let built_in =
+        wanted.filter_map(|&(class, oid, name)| Some((class, oid, context.catalog.extension_named(name)?.oid)));
+    let scripted = context
+        .catalog
+        .extensions()
+        .flat_map(|of| of.members.iter().map(move |member| (member.class(), member.oid, of.oid)));
+    built_in.chain(scripted).collect()
 }
 
 /// The built-in objects of extensions: the OIDs of the catalog and of the object, and the extension's name.
@@ -54,9 +60,13 @@ fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
 
 fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for extension in context.catalog.extensions() {
+        let dumped: Vec<Oid> =
+            extension.members.iter().filter(|member| member.is_dumped).map(|member| member.oid).collect();
+        let conditions = text_array_or_null(&[""].repeat(dumped.len()));
         row!(rows,
             oid: extension.oid, extname: &extension.name, extowner: extension.owner, extnamespace: extension.schema,
-            extrelocatable: true, extversion: &extension.version);
+            extrelocatable: extension.members.is_empty(), extversion: &extension.version,
+            extconfig: (!dumped.is_empty()).then(|| oid_array(dumped)), extcondition: conditions);
     }
     Ok(())
 }

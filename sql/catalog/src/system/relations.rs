@@ -1,6 +1,7 @@
 //! System catalogs of relations: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
 use super::SystemContext;
@@ -101,12 +102,19 @@ fn first_schema_acl(owner: &str) -> Datum {
 }
 
 /// Tells pg_dump which privileges a new database has anyway.
-fn pg_init_privs(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let schemas =
         [(PG_CATALOG_OID, "postgres"), (INFORMATION_SCHEMA_OID, "postgres"), (PUBLIC_SCHEMA_OID, "pg_database_owner")];
     for (oid, owner) in schemas {
         row!(rows,
             objoid: oid, classoid: class::SCHEMA, objsubid: 0i32, privtype: "i", initprivs: first_schema_acl(owner));
+    }
+    for member in context.catalog.extensions().flat_map(|extension| &extension.members) {
+        let acl = context.catalog.acl_items(member.kind, BOOTSTRAP_ROLE_OID, &member.initial_privileges, None);
+        if acl.is_some() {
+            row!(rows,
+                objoid: member.oid, classoid: member.class(), objsubid: 0i32, privtype: "e", initprivs: acl_items(acl));
+        }
     }
     Ok(())
 }

@@ -1,12 +1,15 @@
 //! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
+//! Only `pg_cron` has a script.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
 use alluvium_types::functions::extensions::EXTENSIONS;
+use alluvium_types::functions::extensions::cron::PG_CRON;
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use crate::drop::Target;
@@ -51,11 +54,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
     work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
     let schema = match &statement.schema {
         Some(schema) => work.schema(&schema.name)?,
-        None if name == "plpgsql" => PG_CATALOG_OID,
+        None if name == "plpgsql" || name == PG_CRON => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
     let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
-    let extension = Extension { oid, name, owner, schema, version };
+    let members = if name == PG_CRON { super::pg_cron::install(work)? } else { Vec::new() };
+    let extension = Extension { oid, name, owner, schema, version, members };
     if extension.name == "unaccent" {
         crate::text_search::create_unaccent(work, &extension)?;
     }
@@ -93,10 +97,10 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -
 /// ALTER EXTENSION … SET SCHEMA.
 pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
     let found = lock_own(work, name)?;
-    if name == "plpgsql" {
+    if name == "plpgsql" || name == PG_CRON {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
-            "extension \"plpgsql\" does not support SET SCHEMA",
+            format!("extension \"{name}\" does not support SET SCHEMA"),
         ));
     }
     let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
@@ -105,6 +109,31 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str
         work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
     }
     work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))
+}
+
+impl DdlTransaction<'_> {
+    /// The objects that the script of an extension has created.
+    pub fn extension_members(&self, extension: &Extension) -> Vec<Target> {
+        let members = extension.members.iter().filter_map(|member| match member.kind {
+            Securable::Schema => Some(Target::Schema(member.oid)),
+            Securable::Function => Some(Target::Function(member.oid)),
+            _ => Target::of(&self.catalog.relation_by_oid(member.oid)?),
+        });
+        members.collect()
+    }
+
+    /// 2BP01 if a DROP would remove such an object without its extension.
+    pub fn protect_extension_members(&self, is_dropped: impl Fn(Target) -> bool) -> Result<()> {
+        for extension in self.catalog.extensions().filter(|extension| !is_dropped(Target::Extension(extension.oid))) {
+            if let Some(member) = self.extension_members(extension).into_iter().find(|member| is_dropped(*member)) {
+                let message =
+                    format!("cannot drop {} because extension {} requires it", self.describe(member), extension.name);
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop extension {} instead.", extension.name)));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The extension that DROP EXTENSION names, locked.

@@ -2,6 +2,7 @@
 
 pub(crate) mod database;
 pub(crate) mod extension;
+mod pg_cron;
 pub(crate) mod schema;
 pub(crate) mod stored_settings;
 pub(crate) mod template;

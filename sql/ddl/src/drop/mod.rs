@@ -264,6 +264,7 @@ impl DdlTransaction<'_> {
     /// Drops targets with everything that depends on them.
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
         let targets = self.closure(roots)?;
+        self.protect_extension_members(|wanted| targets.iter().any(|(target, _)| *target == wanted))?;
         self.report(&targets, cascade)?;
         self.note_drop(
             targets.iter().filter(|(_, reason)| *reason == Reason::Named).map(|(target, _)| *target),
@@ -298,6 +299,7 @@ impl DdlTransaction<'_> {
                     Some(_) => {}
                     None => {
                         if let Target::Table(oid)
+                        | Target::Schema(oid)
                         | Target::View(oid)
                         | Target::Sequence(oid)
                         | Target::TextSearch(oid)
@@ -360,6 +362,7 @@ impl DdlTransaction<'_> {
             }
             Target::Extension(oid) => {
                 if let Some(extension) = catalog.extension(oid) {
+                    found.extend(self.extension_members(extension).into_iter().map(|member| (member, true)));
                     let template = Template::ALL.into_iter().find(|template| template.name() == extension.name);
                     found.extend(
                         self.text_search_targets(|object| template.is_some_and(|own| object.has_template(own))),

@@ -156,7 +156,7 @@ fn roles(work: &DdlTransaction<'_>, names: &[RoleSpec], verb: &str) -> Result<Ve
 }
 
 /// Tables, views and sequences.
-fn relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
+pub(crate) fn relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
     let tables = catalog.tables().cloned().map(Relation::Table);
     let views = catalog.views().cloned().map(Relation::View);
     tables.chain(views).chain(catalog.sequences().cloned().map(Relation::Sequence))

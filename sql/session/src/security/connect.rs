@@ -175,6 +175,7 @@ impl Server {
             allowance: u32::MAX,
             restart: Default::default(),
             logged: None,
+            receipt: None,
         })
     }
 }

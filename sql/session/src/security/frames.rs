@@ -55,6 +55,8 @@ struct FrameState {
     /// `None`: the role of the settings.
     role: Option<FrameRole>,
     in_definer: bool,
+    /// The value of `role` in the caller of the innermost SECURITY DEFINER routine.
+    invoker: Option<Oid>,
     is_apply: bool,
     /// The position of the innermost restricted frame.
     restriction: Option<usize>,
@@ -189,6 +191,14 @@ impl Drop for FrameGuard<'_> {
 }
 
 impl SessionContext {
+    /// The role that has called the innermost SECURITY DEFINER routine; outside one, the current role.
+    pub(crate) fn invoker(&self) -> Oid {
+        if !self.frames.in_definer() {
+            return self.role();
+        }
+        self.frames.read(|state| state.invoker).unwrap_or_else(|| self.settings.lock().typed().role.oid)
+    }
+
     /// Begins a frame, which lasts until the guard is dropped.
     pub(crate) fn enter(&self, kind: FrameKind) -> FrameGuard<'_> {
         let mut stack = self.frames.stack.lock();
@@ -200,6 +210,9 @@ impl SessionContext {
             FrameKind::Apply => None,
             FrameKind::Routine(definer) => {
                 state.in_definer |= definer.is_some();
+                if definer.is_some() {
+                    state.invoker = state.role.as_ref().map(|caller| caller.role.oid);
+                }
                 // Only the function of a trigger knows its transition tables, not the routines that it calls.
                 state.transition = state.transition.filter(|trigger| trigger + 1 == position);
                 definer

@@ -26,7 +26,7 @@ pub(crate) fn server() -> Arc<Server> {
     server_with_clock(Arc::new(|| 0))
 }
 
-fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
+pub(crate) fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
     let store = Arc::new(MemoryStore::default());
     Arc::new(Server::open(store, directory, clock).expect("an empty store opens"))
@@ -49,7 +49,12 @@ fn connect_as(server: &Arc<Server>, user: &str) -> Session {
 
 /// Runs a Query message: its rows, then its last tag; or the SQLSTATE of its error.
 pub(crate) fn query(session: &mut Session, text: &str) -> String {
-    let run = |session: &mut Session| -> Result<String> {
+    rows_and_tag(session, text)
+        .map_or_else(|error| error.code().to_owned(), |(rows, tag)| [rows, vec![tag]].concat().join(" "))
+}
+
+pub(crate) fn rows_and_tag(session: &mut Session, text: &str) -> Result<(Vec<String>, String)> {
+    let run = |session: &mut Session| -> Result<_> {
         let mut lines = Lines::default();
         let mut last = String::new();
         if session.run_repeated(text)?.is_some() {
@@ -58,8 +63,7 @@ pub(crate) fn query(session: &mut Session, text: &str) -> String {
                 _ => panic!("{text} did not complete"),
             }
             session.end_statement_group()?;
-            lines.0.push(last);
-            return Ok(lines.0.join(" "));
+            return Ok((lines.0, last));
         }
         for statement in session.parse_script(text)? {
             session.run_statement(statement)?;
@@ -69,13 +73,9 @@ pub(crate) fn query(session: &mut Session, text: &str) -> String {
             }
         }
         session.end_statement_group()?;
-        lines.0.push(last);
-        Ok(lines.0.join(" "))
+        Ok((lines.0, last))
     };
-    run(session).unwrap_or_else(|error| {
-        session.statement_failed();
-        error.code().to_owned()
-    })
+    run(session).inspect_err(|_| session.statement_failed())
 }
 
 fn check(cases: &[(&str, &str)]) {

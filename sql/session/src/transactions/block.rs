@@ -331,6 +331,10 @@ impl Session {
         if !matches!(self.block, Block::Implicit(_) | Block::Explicit(_)) {
             return Ok(());
         }
+        if let Some((receipt, runner)) = self.receipt.as_ref().zip(self.block.runner()) {
+            let written = receipt.write(&runner.transaction);
+            written.inspect_err(|_| self.abort_transaction())?;
+        }
         // Deferring a check makes a transaction heavy.
         let has_checks = self.context.is_heavy() && !self.context.deferred().is_empty();
         if !has_checks && !self.has_temporary_objects() {

@@ -83,7 +83,7 @@ impl Server {
         Ok(wanted)
     }
 
-    fn subscription_home(&self) -> Result<Option<SubscriptionHome>> {
+    pub(crate) fn subscription_home(&self) -> Result<Option<SubscriptionHome>> {
         self.subscription_host.as_ref().map(|host| host.home()).transpose()
     }
 

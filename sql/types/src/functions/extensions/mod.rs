@@ -1,6 +1,7 @@
 //! The extensions that can be created, and the functions of `uuid-ossp` and the digests of `pgcrypto`.
 
 pub mod citext;
+pub mod cron;
 pub(crate) mod crypt;
 pub(crate) mod distance;
 pub(crate) mod hstore;
@@ -32,7 +33,7 @@ pub struct AvailableExtension {
 impl AvailableExtension {
     /// Whether a role with CREATE on the database may create it. The others need a superuser.
     pub fn is_trusted(&self) -> bool {
-        !matches!(self.name, "moddatetime" | "pg_stat_statements")
+        !matches!(self.name, "moddatetime" | cron::PG_CRON | "pg_stat_statements")
     }
 }
 
@@ -127,6 +128,7 @@ pub static EXTENSIONS: &[AvailableExtension] = &[
         comment: "cryptographic functions",
         functions: &["crypt", "digest", "gen_random_bytes", "gen_salt", "hmac"],
     },
+    AvailableExtension { name: cron::PG_CRON, version: "1.6", comment: "Job scheduler for PostgreSQL", functions: &[] },
     AvailableExtension {
         name: "pg_trgm",
         version: "1.6",

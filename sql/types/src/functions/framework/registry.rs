@@ -69,6 +69,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::strings::regexp::FUNCTIONS,
     crate::functions::system::session::FUNCTIONS,
     crate::functions::system::ingest::FUNCTIONS,
+    crate::functions::extensions::cron::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,
     crate::functions::extensions::citext::FUNCTIONS,
 ];

@@ -25,6 +25,8 @@ session_functions! {
     Acldefault "acldefault",
     Age "age",
     AlluviumForgetFile "alluvium_forget_file",
+    AlluviumHome "alluvium_home",
+    AlluviumInvoker "alluvium_invoker",
     ColDescription "col_description",
     CurrentCatalog "current_catalog",
     CurrentDatabase "current_database",

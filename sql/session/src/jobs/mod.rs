@@ -1,0 +1,108 @@
+//! The scheduler of `pg_cron`. It has no thread and no timer: the primary calls [`Scheduler::tick`] several times a second, and gives
+//! each [`JobRun`] a thread. The tables and their functions are in `sql/ddl/src/databases/pg_cron.sql`.
+//!
+//! ```text
+//! start    commits the run's number, and advances the schedule
+//! command  in a session of the job's role; each of its commits also writes the run's receipt
+//! finish   commits the outcome, and deletes the receipt
+//! ```
+//!
+//! A run that has started and not finished is due. Its receipt tells the next primary what has become of it: without one, nothing has
+//! committed and the command runs again. The log refuses a former primary, so no part of a run commits twice.
+
+pub(crate) mod receipt;
+mod run;
+mod status;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_base::supervision;
+use alluvium_catalog::Oid;
+use alluvium_types::datetime::SECOND_US;
+use parking_lot::Mutex;
+
+pub use self::run::JobRun;
+use self::run::RunControl;
+pub use self::status::JobStatus;
+use self::status::Survey;
+use crate::{Server, SessionContext};
+
+/// Runs at the same time. Further ones wait, and the longest overdue goes first.
+const MAX_RUNS: usize = 16;
+/// The pause after the tables could not be read or written.
+const RETRY_US: i64 = 2 * SECOND_US;
+/// A process number that no client gets.
+const PROCESS: u32 = u32::MAX - 1;
+
+/// Decides which jobs of one primary run.
+pub struct Scheduler {
+    server: Arc<Server>,
+    interrupt: Arc<Interrupt>,
+    survey: Mutex<Survey>,
+    /// By database and job. A run that was abandoned stays until its pause is over.
+    runs: Mutex<BTreeMap<(Oid, i64), Arc<RunControl>>>,
+}
+
+impl Scheduler {
+    /// One that has read no job yet.
+    pub fn new(server: Arc<Server>) -> Self {
+        Self {
+            server,
+            interrupt: Arc::new(Interrupt::of_process(PROCESS)),
+            survey: Mutex::default(),
+            runs: Mutex::default(),
+        }
+    }
+
+    /// Supervises the runs in progress, and returns those that are to begin. It reads tables only if they have changed, and then
+    /// needs the stack of a statement.
+    pub fn tick(&self) -> Vec<JobRun> {
+        let now_us = (self.server.clock)();
+        self.runs.lock().retain(|_, run| !run.is_over(now_us));
+        let _waits = supervision::interruptible(&self.interrupt);
+        self.survey.lock().refresh(&self.server, &self.interrupt);
+        let (jobs, mut runs) = (self.server.jobs(), self.runs.lock());
+        if self.interrupt.ends_session() {
+            return Vec::new();
+        }
+        for (key, run) in runs.iter() {
+            run.supervise(now_us, jobs.iter().any(|job| job.key() == *key));
+        }
+        let mut due: Vec<&JobStatus> =
+            jobs.iter().filter(|job| job.is_due(now_us) && !runs.contains_key(&job.key())).collect();
+        due.sort_by_key(|job| job.due_us());
+        due.truncate(MAX_RUNS - runs.len());
+        let mut begun = Vec::new();
+        for job in due {
+            let control = Arc::new(RunControl::new(&self.server));
+            runs.insert(job.key(), control.clone());
+            begun.push(JobRun::new(self.server.clone(), job.clone(), control));
+        }
+        begun
+    }
+
+    /// Whether a job is running or will run. The compute must not be suspended then, because only a client would wake it.
+    pub fn has_work(&self) -> bool {
+        self.server.jobs().iter().any(|job| job.due_us().is_some())
+    }
+
+    /// Interrupts the runs, which the next primary completes. Later ticks begin none.
+    pub fn stop(&self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        self.runs.lock().values().for_each(|run| run.stop());
+    }
+}
+
+impl SessionContext {
+    /// `alluvium_home`: a text that differs in every copy of this database, and is the same on all computes of its branch.
+    pub(crate) fn home(&self) -> Result<String> {
+        let branch = self.server.subscription_home()?.map(|home| format!("{}/{}/", home.store, home.branch));
+        Ok(format!("{}{}", branch.unwrap_or_default(), self.database))
+    }
+}

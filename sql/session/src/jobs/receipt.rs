@@ -1,0 +1,75 @@
+//! [`Receipt`]: the record of a run that commits with its work.
+//!
+//! It is a row of the counters tree, so a transaction of any database, role and isolation level can write it.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Store, Transaction};
+use alluvium_catalog::Catalog;
+use alluvium_storage::TreeId;
+use alluvium_types::functions::extensions::cron::PG_CRON;
+
+/// The part of a command that has committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// Some of its transactions.
+    Partial,
+    /// All of it, with this message for its record.
+    Complete(String),
+}
+
+/// See the module.
+#[derive(Clone)]
+pub(crate) struct Receipt {
+    tree: TreeId,
+    key: Vec<u8>,
+    /// The value that the next commit writes.
+    pub(super) progress: Progress,
+}
+
+impl Receipt {
+    /// The receipt of a run of the extension in `catalog`.
+    pub(super) fn new(catalog: &Catalog, run: i64) -> Self {
+        let extension = catalog.extension_named(PG_CRON).map_or(0, |extension| extension.oid);
+        let mut key = b"job".to_vec();
+        key.extend(catalog.database_oid().to_be_bytes());
+        key.extend(extension.to_be_bytes());
+        key.extend(run.to_be_bytes());
+        Self { tree: catalog.counters(), key, progress: Progress::Partial }
+    }
+
+    /// The committed value.
+    pub(super) fn read(&self, store: &dyn Store) -> Result<Option<Progress>> {
+        match store.get_newest(self.tree, &self.key)?.as_deref() {
+            None => Ok(None),
+            Some([0]) => Ok(Some(Progress::Partial)),
+            Some([1, message @ ..]) => Ok(Some(Progress::Complete(String::from_utf8_lossy(message).into_owned()))),
+            Some(_) => Err(SqlError::new(SqlState::DATA_CORRUPTED, "the receipt of a job's run is damaged")),
+        }
+    }
+
+    /// Adds it to a transaction, unless that has been read-only from its beginning.
+    pub(crate) fn write(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+        let was_read_only = transaction.options().read_only;
+        transaction.set_read_only(false);
+        if !transaction.options().read_only {
+            let value = match &self.progress {
+                Progress::Partial => vec![0_u8],
+                Progress::Complete(message) => [&[1_u8][..], message.as_bytes()].concat(),
+            };
+            let statement = transaction.begin_statement()?;
+            statement.put(self.tree, &self.key, value.into())?;
+            statement.finish();
+        }
+        transaction.set_read_only(was_read_only);
+        Ok(())
+    }
+
+    pub(super) fn delete(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+        let statement = transaction.begin_statement()?;
+        statement.delete(self.tree, &self.key)?;
+        statement.finish();
+        Ok(())
+    }
+}

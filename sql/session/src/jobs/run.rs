@@ -1,0 +1,236 @@
+//! One attempt at a run of a job: its start, its command and its finish.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_base::supervision;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{Statement, TransactionControl};
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+use parking_lot::Mutex;
+
+use super::receipt::{Progress, Receipt};
+use super::tables::{CronTables, literal};
+use super::{JobStatus, RETRY_US};
+use crate::{
+    ActivityState, ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
+};
+
+/// The length at which the message of a run is cut.
+const MAX_MESSAGE_BYTES: usize = 4096;
+
+/// The message of a run that has succeeded, or failed.
+type Outcome = Result<String, String>;
+
+/// The state that a run shares with its scheduler.
+pub(super) struct RunControl {
+    /// That of the start and the finish. A cancellation of the command must not keep its outcome from being recorded.
+    interrupt: Arc<Interrupt>,
+    /// The session of the command.
+    session: Mutex<Weak<SessionContext>>,
+    /// Set at the end: the time from which the job may run again.
+    over_at_us: OnceLock<i64>,
+}
+
+impl RunControl {
+    pub fn new(server: &Server) -> Self {
+        let interrupt = Arc::new(Interrupt::of_process(server.activity.next_process()));
+        Self { interrupt, session: Mutex::default(), over_at_us: OnceLock::new() }
+    }
+
+    pub fn is_over(&self, now_us: i64) -> bool {
+        self.over_at_us.get().is_some_and(|time_us| *time_us <= now_us)
+    }
+
+    /// Ends the command of a job that has been removed, and applies the timeouts of its session.
+    pub fn supervise(&self, now_us: i64, is_scheduled: bool) {
+        let Some(context) = self.session.lock().upgrade() else { return };
+        let (transaction_ms, statement_ms) = {
+            let settings = context.settings.lock();
+            (settings.typed().transaction_timeout_ms, settings.typed().statement_timeout_ms)
+        };
+        let now = context.activity.now.lock().clone();
+        let exceeds =
+            |since_us: i64, limit_ms: u64| limit_ms > 0 && (now_us - since_us) / 1000 >= limit_ms.cast_signed();
+        if !is_scheduled {
+            context.interrupt.raise(InterruptReason::Shutdown);
+        } else if now.transaction_started_us.is_some_and(|since_us| exceeds(since_us, transaction_ms)) {
+            context.interrupt.raise(InterruptReason::TransactionTimeout);
+        } else if now.state == ActivityState::Active && exceeds(now.query_started_us, statement_ms) {
+            context.interrupt.raise(InterruptReason::StatementTimeout);
+        }
+    }
+
+    /// Ends the attempt without a finish.
+    pub fn stop(&self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        if let Some(context) = self.session.lock().upgrade() {
+            context.interrupt.raise(InterruptReason::Shutdown);
+        }
+    }
+}
+
+/// A run that is due. If it is dropped before its end, the scheduler repeats it after a pause.
+pub struct JobRun {
+    server: Arc<Server>,
+    job: JobStatus,
+    control: Arc<RunControl>,
+}
+
+/// A run whose command is over.
+pub(super) struct Ended {
+    number: i64,
+    receipt: Receipt,
+    outcome: Outcome,
+}
+
+impl Drop for JobRun {
+    fn drop(&mut self) {
+        self.control.over_at_us.get_or_init(|| (self.server.clock)() + RETRY_US);
+    }
+}
+
+impl JobRun {
+    pub(super) fn new(server: Arc<Server>, job: JobStatus, control: Arc<RunControl>) -> Self {
+        Self { server, job, control }
+    }
+
+    /// Runs it to its end. It blocks, and needs the stack of a statement.
+    pub fn run(self) {
+        match self.attempt().and_then(|ended| ended.map_or(Ok(()), |ended| self.finish(&ended))) {
+            Ok(()) => _ = self.control.over_at_us.set(i64::MIN),
+            Err(_) if self.control.interrupt.ends_session() => {}
+            Err(error) => tracing::warn!(job = self.job.id, %error, "cannot record the run of a job"),
+        }
+        self.server.pass_on_notifications();
+    }
+
+    fn transact<T>(&self, work: impl FnOnce(&mut CronTables) -> Result<T>) -> Result<Option<T>> {
+        CronTables::transact(&self.server, self.job.defined_in, &self.control.interrupt, |tables| {
+            tables.query("SET lock_timeout = 0")?;
+            work(tables)
+        })
+    }
+
+    /// The start and the command. `None` if the job turns out not to be due.
+    pub(super) fn attempt(&self) -> Result<Option<Ended>> {
+        let session = self.connect();
+        let process =
+            session.as_ref().map_or("NULL".to_owned(), |session| session.context.activity.process.to_string());
+        let (id, role, database) = (self.job.id, literal(&self.job.role), literal(&self.job.database));
+        let start = format!("SELECT * FROM cron._start_run('{id}'::bigint, {role}, {database}, {process}::integer)");
+        let started = self.transact(|tables| {
+            let row = tables.query(&start)?.pop();
+            let Some([Datum::Int8(number), command]) = row.as_deref() else { return Ok(None) };
+            let receipt = Receipt::new(&*tables.session.context.catalog()?, *number);
+            Ok(Some((*number, command.clone(), receipt.read(&*self.server.store)?, receipt)))
+        })?;
+        let Some((number, command, committed, receipt)) = started.flatten() else { return Ok(None) };
+        let outcome = match (committed, &command) {
+            (Some(Progress::Complete(message)), _) => Ok(message),
+            (Some(Progress::Partial), _) => {
+                Err("server restarted after a part of the command had committed".to_owned())
+            }
+            (None, Datum::Text(command)) => match session.and_then(|session| run_command(session, command, &receipt)) {
+                Ok(message) => Ok(message),
+                // The log does not answer, which is no failure of the command.
+                Err(error) if matches!(error.code(), "57P03" | "08007") => return Err(error),
+                Err(error) => Err(describe(&error)),
+            },
+            (None, _) => Err("server restarted".to_owned()),
+        };
+        Ok(Some(Ended { number, receipt, outcome }))
+    }
+
+    /// Logs in as a client would, without a password.
+    #[expect(clippy::disallowed_methods, reason = "the secret of cancel requests must not be guessed")]
+    fn connect(&self) -> Result<Session> {
+        let session = self.server.connect(ConnectionRequest {
+            user: self.job.role.clone(),
+            database: self.job.database.clone(),
+            settings: vec![("application_name".to_owned(), "pg_cron".to_owned())],
+            secret: rand::random(),
+            ..ConnectionRequest::default()
+        })?;
+        *self.control.session.lock() = Arc::downgrade(&session.context);
+        Ok(session)
+    }
+
+    /// Its commit follows those of the command in the log, so it is durable only if they are.
+    fn finish(&self, Ended { number, receipt, outcome }: &Ended) -> Result<()> {
+        let (Ok(message) | Err(message)) = outcome;
+        let message = literal(&message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)]);
+        let (id, is_success) = (self.job.id, outcome.is_ok());
+        self.transact(|tables| {
+            tables.query(&format!(
+                "SELECT cron._finish_run('{id}'::bigint, '{number}'::bigint, {is_success}, {message})"
+            ))?;
+            receipt.delete(tables.session.transaction()?)
+        })?;
+        if !is_success {
+            tracing::warn!(job = id, run = *number, "a job has failed: see cron.job_run_details");
+        }
+        Ok(())
+    }
+}
+
+/// Runs a command as a Query message would. Returns the message for its record.
+fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result<String> {
+    let context = session.context.clone();
+    let expect = |session: &mut Session, progress: Progress| {
+        let mut receipt = Box::new(receipt.clone());
+        receipt.progress = progress;
+        session.receipt = Some(receipt);
+    };
+    let _waits = supervision::interruptible(&context.interrupt);
+    supervision::supervise(&context.interrupt, || {
+        let (mut statements, mut message) = (session.parse_script(command)?.into_iter(), String::new());
+        expect(&mut session, Progress::Partial);
+        while let Some(parsed) = statements.next() {
+            context.interrupt.check()?;
+            if let Some(lsn) = session.take_commit_lsn() {
+                context.server.store.block_until_durable(lsn)?;
+            }
+            let is_commit = matches!(parsed.ast, Statement::Transaction(TransactionControl::Commit { chain: false }));
+            if is_commit && statements.as_slice().is_empty() {
+                expect(&mut session, Progress::Complete("COMMIT".to_owned()));
+            }
+            context.begin_activity(command);
+            let (has_rows, mut rows) = (session.run_statement(parsed)?.is_some(), RowCount(0));
+            message = match session.fetch_simple(&mut rows)? {
+                Fetched::Complete(_) if has_rows => format!("{} row{}", rows.0, if rows.0 == 1 { "" } else { "s" }),
+                Fetched::Complete(tag) => tag,
+                _ => return Err(SqlError::unsupported("COPY from or to the client in a job")),
+            };
+        }
+        if session.transaction_status() != TransactionStatus::Idle {
+            return Err(SqlError::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "the command has left a transaction block open",
+            ));
+        }
+        expect(&mut session, Progress::Complete(message.clone()));
+        session.end_statement_group().map(|()| message)
+    })
+}
+
+fn describe(error: &SqlError) -> String {
+    let fields = error.fields();
+    let parts = [
+        ("ERROR", Some(error.message())),
+        ("DETAIL", fields.detail.as_deref()),
+        ("CONTEXT", fields.context.as_deref()),
+    ];
+    parts.into_iter().filter_map(|(label, text)| Some(format!("{label}:  {}", text?))).collect::<Vec<_>>().join("\n")
+}
+
+struct RowCount(u64);
+
+impl RowSink for RowCount {
+    fn row(&mut self, _: &[Datum], _: &[OutputColumn], _: &[Format], _: &EvalContext) -> Result<bool> {
+        self.0 += 1;
+        Ok(true)
+    }
+}

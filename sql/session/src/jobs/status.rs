@@ -1,0 +1,199 @@
+//! The jobs of all databases in memory. They are read again when DDL has committed, or their tables have been written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_base::store::{Direction, KeyRange, TransactionOptions};
+use alluvium_catalog::Oid;
+use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use alluvium_types::Datum;
+use alluvium_types::functions::extensions::cron::PG_CRON;
+
+use super::RETRY_US;
+use super::tables::CronTables;
+use crate::Server;
+
+/// The texts are cut, because they stay in memory.
+const QUERY: &str = "SELECT jobid, left(jobname, 256), left(username, 64), left(database, 64), schedule, active, detached, \
+    next_run, current_runid, succeeded, failed, last_end, left(last_error, 256) FROM cron.job_status ORDER BY jobid";
+
+/// A row of `cron.job_status`. Times are in microseconds since 2000-01-01 UTC.
+#[derive(Clone, Debug)]
+pub struct JobStatus {
+    /// The database whose `cron.job` has it.
+    pub defined_in: Oid,
+    /// Unique in that database.
+    pub id: i64,
+    pub name: Option<String>,
+    /// The role that it runs as.
+    pub role: String,
+    /// The database that it runs in.
+    pub database: String,
+    pub schedule: String,
+    pub is_active: bool,
+    /// Whether it belongs to another copy of the database, and must be adopted to run here.
+    pub is_detached: bool,
+    /// The time of its next run, which is in the past while it is late.
+    pub next_run_us: Option<i64>,
+    /// The number of the run that has started and not finished.
+    pub current_run: Option<i64>,
+    /// The number of its runs that have succeeded.
+    pub succeeded: i64,
+    /// The number of its runs that have failed.
+    pub failed: i64,
+    /// The end of its last run.
+    pub last_end_us: Option<i64>,
+    /// The beginning of that run's error, which may quote data.
+    pub last_error: Option<String>,
+}
+
+impl JobStatus {
+    fn of(defined_in: Oid, row: &[Datum]) -> Option<Self> {
+        let text = |at: usize| if let Datum::Text(text) = &row[at] { Some(text.to_string()) } else { None };
+        let number = |at: usize| if let Datum::Int8(n) | Datum::Timestamptz(n) = &row[at] { Some(*n) } else { None };
+        Some(Self {
+            defined_in,
+            id: number(0)?,
+            name: text(1),
+            role: text(2)?,
+            database: text(3)?,
+            schedule: text(4)?,
+            is_active: matches!(row[5], Datum::Bool(true)),
+            is_detached: matches!(row[6], Datum::Bool(true)),
+            next_run_us: number(7),
+            current_run: number(8),
+            succeeded: number(9)?,
+            failed: number(10)?,
+            last_end_us: number(11),
+            last_error: text(12),
+        })
+    }
+
+    pub(super) fn key(&self) -> (Oid, i64) {
+        (self.defined_in, self.id)
+    }
+
+    pub(super) fn due_us(&self) -> Option<i64> {
+        if self.current_run.is_some() { Some(i64::MIN) } else { self.next_run_us }
+    }
+
+    pub(super) fn is_due(&self, now_us: i64) -> bool {
+        self.due_us().is_some_and(|due_us| due_us <= now_us)
+    }
+}
+
+impl Server {
+    /// The jobs of all databases, as the scheduler has last read them. Empty on a replica. It never waits.
+    pub fn jobs(&self) -> Arc<Vec<JobStatus>> {
+        self.jobs.lock().clone()
+    }
+}
+
+/// The source of [`Server::jobs`].
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The version of the schema at which the databases were listed.
+    version: Option<u64>,
+    /// Those that have the extension.
+    databases: BTreeMap<Oid, DatabaseJobs>,
+    pause: Pause,
+}
+
+#[derive(Default)]
+struct DatabaseJobs {
+    jobs: Vec<JobStatus>,
+    /// The version of the schema, and the rows written to the extension's tables, before the jobs were read.
+    read_at: Option<(u64, u64)>,
+    pause: Pause,
+}
+
+/// The time before which a step that has failed is not repeated.
+#[derive(Default)]
+struct Pause(Option<i64>);
+
+impl Pause {
+    fn attempt<T>(&mut self, server: &Server, step: impl FnOnce() -> Result<T>) -> Option<T> {
+        if self.0.is_some_and(|until_us| (server.clock)() < until_us) {
+            return None;
+        }
+        let outcome = step();
+        if let Err(error) = &outcome
+            && self.0.is_none()
+            && !matches!(error.state(), SqlState::ADMIN_SHUTDOWN | SqlState::LOCK_NOT_AVAILABLE)
+        {
+            tracing::warn!(%error, "cannot read the jobs of pg_cron");
+        }
+        self.0 = outcome.is_err().then(|| (server.clock)() + RETRY_US);
+        outcome.ok()
+    }
+}
+
+impl Survey {
+    /// Reads what has changed. A database whose tables cannot be read keeps its jobs, and holds up no other.
+    pub fn refresh(&mut self, server: &Arc<Server>, interrupt: &Arc<Interrupt>) {
+        let (version, mut has_changed) = (server.store.schema_version(), false);
+        if self.version != Some(version)
+            && let Some(found) = self.pause.attempt(server, || databases_with_extension(server, interrupt))
+        {
+            let mut known = std::mem::take(&mut self.databases);
+            self.databases = found.into_iter().map(|oid| (oid, known.remove(&oid).unwrap_or_default())).collect();
+            (self.version, has_changed) = (Some(version), true);
+        }
+        for (&database, DatabaseJobs { jobs, read_at, pause }) in &mut self.databases {
+            pause.attempt(server, || {
+                let now = Some((version, written_rows(server, database)?));
+                if *read_at != now {
+                    *jobs = read_jobs(server, database, interrupt, read_at.is_none())?;
+                    (*read_at, has_changed) = (now, true);
+                }
+                Ok(())
+            });
+        }
+        if has_changed {
+            *server.jobs.lock() = Arc::new(self.databases.values().flat_map(|known| &known.jobs).cloned().collect());
+        }
+    }
+}
+
+/// Reads only the rows of extensions, so that the catalogs of unused databases stay unloaded.
+fn databases_with_extension(server: &Server, interrupt: &Arc<Interrupt>) -> Result<Vec<Oid>> {
+    interrupt.clear();
+    let transaction = server.store.begin(TransactionOptions::default(), interrupt.clone())?;
+    let (statement, mut found) = (transaction.begin_statement_at_newest()?, Vec::new());
+    let range = KeyRange::prefix(vec![ObjectKind::Extension as u8].into());
+    let mut cursor = statement.scan(server.store.catalog_tree(), range, Direction::Forward)?;
+    while cursor.advance()? {
+        let key = ObjectKey::decode(cursor.key())?;
+        if matches!(decode_row(key, cursor.value())?, Object::Extension(extension) if extension.name == PG_CRON) {
+            found.push(key.database);
+        }
+    }
+    Ok(found)
+}
+
+fn written_rows(server: &Server, database: Oid) -> Result<u64> {
+    let catalog = server.catalogs.committed(database)?;
+    let members = catalog.extension_named(PG_CRON).into_iter().flat_map(|extension| &extension.members);
+    let tables = members.filter_map(|member| catalog.table(member.oid));
+    Ok(tables.map(|table| server.store.written_rows(table.tree)).sum())
+}
+
+fn read_jobs(
+    server: &Arc<Server>,
+    database: Oid,
+    interrupt: &Arc<Interrupt>,
+    is_first: bool,
+) -> Result<Vec<JobStatus>> {
+    let rows = CronTables::transact(server, database, interrupt, |tables| {
+        // Writes are counted before they are durable, and the snapshot must hold them.
+        tables.session.transaction()?.begin_statement_at_newest()?.finish();
+        if is_first {
+            tables.query("SELECT cron._fail_orphans()")?;
+        }
+        tables.query(QUERY)
+    })?;
+    let jobs: Option<Vec<_>> = rows.iter().flatten().map(|row| JobStatus::of(database, row)).collect();
+    jobs.ok_or_else(|| SqlError::new(SqlState::DATATYPE_MISMATCH, "the view cron.job_status has been altered"))
+}

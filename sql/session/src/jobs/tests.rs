@@ -1,0 +1,142 @@
+//! The scheduler with a clock that the test moves. A failover is a new scheduler after an attempt without its finish.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use super::*;
+use crate::Session;
+use crate::tests::{connect, run, server_with_clock, try_run};
+
+const HISTORY: &str = "SELECT runid, status, return_message FROM cron.job_run_details";
+const INSERT: &str = "INSERT INTO t VALUES (1)";
+
+struct Bed {
+    now_us: Arc<AtomicI64>,
+    session: Session,
+    scheduler: Scheduler,
+}
+
+impl Bed {
+    /// With job 1, which runs every minute.
+    fn new(command: &str) -> Bed {
+        let now_us = Arc::new(AtomicI64::new(0));
+        let clock = now_us.clone();
+        let server = server_with_clock(Arc::new(move || clock.load(Ordering::Relaxed)));
+        let mut bed = Bed { now_us, session: connect(&server), scheduler: Scheduler::new(server) };
+        bed.run(
+            "CREATE ROLE clerk LOGIN; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO clerk; CREATE TABLE t (n int)",
+        );
+        bed.run(&format!("CREATE EXTENSION pg_cron; SELECT cron.schedule('first', '* * * * *', $job${command}$job$)"));
+        bed
+    }
+
+    fn run(&mut self, statements: &str) -> Vec<String> {
+        run(&mut self.session, statements)
+    }
+
+    fn error(&mut self, statement: &str) -> String {
+        try_run(&mut self.session, statement).expect_err(statement).code().to_owned()
+    }
+
+    fn due_after(&self, seconds: i64) -> Vec<JobRun> {
+        self.now_us.fetch_add(seconds * SECOND_US, Ordering::Relaxed);
+        self.scheduler.tick()
+    }
+
+    /// Returns the number of runs.
+    fn pass(&self, seconds: i64) -> usize {
+        let due = self.due_after(seconds);
+        let count = due.len();
+        due.into_iter().for_each(JobRun::run);
+        count
+    }
+
+    fn fail_over_after(&mut self, seconds: i64) {
+        assert!(self.due_after(seconds)[0].attempt().unwrap().is_some());
+        self.scheduler = Scheduler::new(self.scheduler.server.clone());
+    }
+}
+
+#[test]
+fn a_job_runs_when_it_is_due_and_once_for_all_missed_times() {
+    let mut bed = Bed::new(INSERT);
+    assert_eq!([59, 1, 0, 600, 1].map(|seconds| bed.pass(seconds)), [0, 1, 0, 1, 0]);
+    assert_eq!(bed.run(HISTORY), ["1|succeeded|INSERT 0 1", "2|succeeded|INSERT 0 1"]);
+    assert!(bed.scheduler.has_work());
+    bed.run("SELECT cron.alter_job(1, active => false)");
+    assert_eq!((bed.pass(600), bed.scheduler.has_work()), (0, false));
+    bed.run("SELECT cron.alter_job(1, '5 seconds', 'SELECT 1 / 0', active => true)");
+    assert_eq!([4, 1, 0].map(|seconds| bed.pass(seconds)), [0, 1, 0]);
+    let job = bed.scheduler.server.jobs()[0].clone();
+    assert_eq!((job.succeeded, job.failed, job.last_error.as_deref()), (2, 1, Some("ERROR:  division by zero")));
+}
+
+#[test]
+fn no_part_of_a_run_commits_twice() {
+    for (command, status) in [
+        (INSERT.to_owned(), "succeeded"),
+        (format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {INSERT}; COMMIT"), "succeeded"),
+        (format!("{INSERT}; SET TRANSACTION READ ONLY"), "succeeded"),
+        (format!("{INSERT}; TABLE later"), "succeeded"),
+        (format!("DO 'BEGIN {INSERT}; COMMIT; PERFORM FROM later; END'"), "failed"),
+    ] {
+        let mut bed = Bed::new(&command);
+        bed.fail_over_after(60);
+        bed.run("CREATE TABLE later ()");
+        assert_eq!([bed.pass(1), bed.pass(1)], [1, 0]);
+        assert_eq!(bed.run("SELECT status FROM cron.job_run_details, t"), [status], "{command}");
+    }
+}
+
+#[test]
+fn attempts_history_jobs_and_concurrent_runs_are_bounded() {
+    let mut bed = Bed::new("SELECT 1 / 0");
+    for seconds in [60, 0, 0, 0, 0] {
+        bed.fail_over_after(seconds);
+    }
+    bed.run(
+        "INSERT INTO cron.job_run_details (jobid, runid) SELECT 1, generate_series(-1100, 0) UNION SELECT 2, -100000",
+    );
+    bed.pass(0);
+    assert_eq!(bed.run("SELECT count(*), max(return_message) FROM cron.job_run_details"), ["1000|server restarted"]);
+
+    bed.run("SELECT cron.schedule('* * * * *', 'SELECT') FROM generate_series(1, 17)");
+    let due = bed.due_after(60);
+    assert_eq!((due.len(), bed.pass(0)), (MAX_RUNS, 0));
+    due.into_iter().for_each(JobRun::run);
+    assert_eq!(bed.pass(0), 2);
+    bed.run("INSERT INTO cron.job (schedule, command) SELECT '1 second', '' FROM generate_series(19, 1000)");
+    assert_eq!(bed.error("SELECT cron.schedule('1 second', '')"), "54000");
+}
+
+#[test]
+fn a_role_has_only_its_own_jobs_and_rights() {
+    let mut bed = Bed::new("VACUUM t");
+    bed.run("GRANT USAGE ON SCHEMA cron TO clerk; GRANT EXECUTE ON FUNCTION cron.alter_job TO clerk; SET ROLE clerk");
+    bed.run("SELECT cron.schedule('first', '* * * * *', 'RESET SESSION AUTHORIZATION; TABLE pg_authid')");
+    for (statement, code) in [
+        ("UPDATE cron.job SET command = ''", "42501"),
+        ("SELECT cron.unschedule(1)", "42704"),
+        ("SELECT cron.alter_job(1, command => '')", "42704"),
+        ("SELECT cron.alter_job(2, username => 'postgres')", "42501"),
+        ("SELECT cron.schedule_in_database('a', '1 second', '', 'postgres')", "42501"),
+        ("SELECT cron.schedule('often', '')", "22023"),
+    ] {
+        assert_eq!(bed.error(statement), code, "{statement}");
+    }
+    assert_eq!(bed.pass(60), 2);
+    assert_eq!(bed.run(HISTORY), ["2|failed|ERROR:  permission denied for table pg_authid"]);
+    assert_eq!(bed.run("SELECT jobid FROM cron.job_status"), ["2"]);
+    bed.run("SELECT cron.unschedule('first'); RESET ROLE");
+    assert_eq!(bed.run("SELECT jobid, succeeded FROM cron.job_status"), ["1|1"]);
+}
+
+#[test]
+fn the_objects_are_dropped_only_with_the_extension() {
+    let mut bed = Bed::new(INSERT);
+    for statement in ["DROP TABLE cron.job_run_details", "DROP SCHEMA cron CASCADE"] {
+        assert_eq!(bed.error(statement), "2BP01");
+    }
+    assert_eq!(bed.pass(60), 1);
+    assert_eq!(bed.run("DROP EXTENSION pg_cron; SELECT to_regnamespace('cron')"), ["NULL"]);
+    assert_eq!(bed.pass(60), 0);
+}
