@@ -1,0 +1,100 @@
+//! Privileges on named stores, their prefix, their failures, and concurrent loads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use super::{CREDENTIALS, LOAD, add_command, ctl, producer};
+use crate::harness::Program;
+use crate::harness::s3::{Fault, Honesty, S3Server};
+use crate::harness::tools::succeeded;
+use crate::replication::{error_of, run, wait_for_rows};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_needs_usage_and_confines_its_paths() {
+    let (directory, server) = (tempfile::tempdir().expect("a directory"), S3Server::honest().await);
+    let program = Program::start(&directory.path().join("data"));
+    let add = || succeeded("ctl", ctl(&program, &add_command("landing", &server, directory.path())));
+    let sql = |script: &str| run(program.address, script);
+    let fails = |script: &str, part: &str| {
+        let error = error_of(program.address, script);
+        assert!(error.contains(part), "{script}: {error}");
+    };
+    let (grant, export) =
+        ("GRANT USAGE ON STORE landing TO clerk", "SET ROLE clerk; COPY (SELECT 1) TO 'store://landing/a'");
+    sql("CREATE ROLE clerk; CREATE TABLE t (n int)");
+    fails(grant, "42704");
+    add();
+    fails(export, "permission denied for store landing");
+    fails(&format!("SET ROLE clerk; {grant}"), "42501");
+    sql(grant);
+    // New credentials keep the privileges.
+    add();
+    assert_eq!(sql(&format!("{export}; SELECT name, url FROM alluvium_stores")), "landing|s3://alluvium/landing");
+    assert!(matches!(&server.keys()[..], [key] if key.ends_with("landing/a")));
+    assert_eq!(sql("COPY t FROM 'store://landing/*'; TABLE t"), "1");
+    for path in ["../a", "/a", "b/../../*", "b\\..\\..\\a", ""] {
+        fails(&format!("COPY t FROM 'store://landing/{path}' (NEW_FILES)"), "42602");
+        fails(&format!("COPY t TO 'store://landing/{path}'"), "42602");
+    }
+    fails("COPY t FROM 'store://landing/%2e%2e/landing/a'", "58P01");
+
+    fails("DROP ROLE clerk", "privileges for store landing");
+    for revocation in ["REVOKE USAGE ON STORE landing FROM clerk", "DROP OWNED BY clerk"] {
+        fails(&format!("{revocation}; {export}"), "42501");
+        sql(grant);
+    }
+    succeeded("ctl", ctl(&program, "store remove landing"));
+    fails(LOAD, "has been removed");
+    add();
+    fails(export, "42501");
+    sql("DROP ROLE clerk");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_and_the_size_of_stores_are_bounded() {
+    let (directory, server) = (tempfile::tempdir().expect("a directory"), S3Server::honest().await);
+    let program = Program::start(&directory.path().join("data"));
+    let command = |number: u32| add_command(&format!("s{number}"), &server, directory.path());
+    assert_eq!((0..100).position(|number| !ctl(&program, &command(number)).status.success()), Some(64));
+    succeeded("ctl", ctl(&program, "store remove s0"));
+    let last = command(64);
+    succeeded("ctl", ctl(&program, &last));
+    std::fs::write(directory.path().join("credentials"), CREDENTIALS.repeat(200)).expect("a file");
+    assert!(String::from_utf8_lossy(&ctl(&program, &last).stderr).contains("exceed 8192 bytes"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_failures_of_the_store_nor_concurrent_runs_lose_or_repeat_a_file() {
+    let (directory, status) = (tempfile::tempdir().expect("a directory"), Arc::new(AtomicU16::new(503)));
+    let shared = status.clone();
+    let server = S3Server::start(Honesty::Honest, move |_, request| match shared.load(Ordering::Relaxed) {
+        status @ 400.. if request.method == "GET" && request.path.ends_with("2.csv") => Fault::Status(status),
+        _ => Fault::None,
+    })
+    .await;
+    let program = Program::start(&directory.path().join("data"));
+    succeeded("ctl", ctl(&program, &add_command("landing", &server, directory.path())));
+    for n in 1..=3 {
+        producer(&server).put(&format!("{n}.csv"), format!("{n}\n").into()).await.expect("a file");
+    }
+    let (address, states) =
+        (program.address, "SELECT string_agg(state, ' ' ORDER BY file) FROM alluvium_loaded_files('t')");
+    assert!(error_of(address, &format!("CREATE TABLE t (n int); {LOAD}")).contains("58030"));
+    assert_eq!(run(address, states), "");
+    status.store(403, Ordering::Relaxed);
+    assert_eq!(run(address, &format!("{LOAD}; {states}")), "loaded unreadable loaded");
+
+    status.store(0, Ordering::Relaxed);
+    let first = program.connect().await;
+    first.batch_execute(&format!("BEGIN; {LOAD}")).await.expect("it loads");
+    let second = std::thread::spawn(move || {
+        run(address, &format!("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t; {LOAD}; COMMIT"))
+    });
+    wait_for_rows(address, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1");
+    first.batch_execute("COMMIT").await.expect("it commits");
+    second.join().expect("it succeeds");
+    assert_eq!(run(address, "SELECT count(*), sum(n) FROM t"), "3|6");
+    assert_eq!(program.check(), "");
+    run(address, &format!("TRUNCATE t; {LOAD}; DROP TABLE t"));
+    assert_eq!(program.check(), "");
+}
