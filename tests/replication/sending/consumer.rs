@@ -92,6 +92,18 @@ impl Consumer {
         }
     }
 
+    /// The next message of pgoutput that has this type, with its position.
+    pub fn next_of(&mut self, kind: u8) -> (Lsn, Vec<u8>) {
+        loop {
+            let (_, frame) = self.read();
+            if let SenderFrame::Data { start, payload, .. } = SenderFrame::decode(&frame).expect("a frame")
+                && payload[0] == kind
+            {
+                return (start, payload.to_vec());
+            }
+        }
+    }
+
     /// Reads keepalives until one has the wanted position and request for a reply.
     pub fn await_keepalive(&mut self, is_wanted: impl Fn(Lsn, bool) -> bool) {
         loop {

@@ -26,7 +26,10 @@ const READINGS: [(&str, &str); 9] = [
     ("wal2json", "format-version=2;include-transaction=0;include-types=0;include-default=1;include-not-null=1"),
 ];
 
-/// The prefix of the messages around changes whose order is unspecified.
+/// The transactions for one pair of servers. Their dropped columns count against the limit of a table.
+const BATCH: usize = 1000;
+
+/// The prefix of the messages around the changes of a statement whose rows have no specified order.
 const FENCE: &str = "unordered";
 
 fn transaction(seed: u64) -> String {
@@ -56,6 +59,7 @@ fn records(address: SocketAddr, slot: &str, options: &str) -> Vec<Vec<u8>> {
 
 /// The messages of pgoutput, each with the definition that its table then has. PostgreSQL also repeats unchanged definitions.
 fn messages(records: &[Vec<u8>]) -> Vec<String> {
+    let mut begun = None;
     let (mut defined, mut lines) = (HashMap::<u32, String>::new(), Vec::new());
     for record in records {
         match Message::decode(record).expect("a message") {
@@ -78,9 +82,15 @@ fn messages(records: &[Vec<u8>]) -> Vec<String> {
             Message::Logical { transactional, prefix, content, .. } => {
                 lines.push(format!("M {transactional} {prefix} {}", content.escape_ascii()));
             }
-            Message::Begin { .. } | Message::Commit { .. } | Message::Origin { .. } => {
-                lines.push(char::from(record[0]).to_string());
+            Message::Begin { commit_lsn, time_us, .. } => {
+                begun = Some((commit_lsn, time_us));
+                lines.push("B".to_owned());
             }
+            Message::Commit { commit_lsn, end_lsn, time_us } => {
+                assert!(begun.take() == Some((commit_lsn, time_us)) && commit_lsn < end_lsn, "commit at {commit_lsn}");
+                lines.push("C".to_owned());
+            }
+            Message::Origin { name, .. } => lines.push(format!("O {name}")),
         }
     }
     lines
@@ -105,28 +115,46 @@ fn texts(records: &[Vec<u8>]) -> Vec<String> {
 fn output(address: SocketAddr, slot: &str, options: &str) -> Vec<String> {
     let records = records(address, slot, options);
     let mut lines = if slot == "pgoutput" { messages(&records) } else { texts(&records) };
-    lines.split_mut(|line| line.contains(FENCE)).skip(1).step_by(2).for_each(<[String]>::sort);
+    lines.split_mut(|line| line.contains(FENCE)).skip(1).step_by(2).for_each(sort_rows);
     lines
+}
+
+/// Sorts the changes of one statement. Those of its triggers and cascades keep their places among the others.
+fn sort_rows(lines: &mut [String]) {
+    let table = |line: &String| ["child", "audit"].iter().position(|name| line.contains(*name));
+    for wanted in [None, Some(0), Some(1)] {
+        let places: Vec<usize> = (0..lines.len()).filter(|at| table(&lines[*at]) == wanted).collect();
+        let mut sorted: Vec<String> = places.iter().map(|at| lines[*at].clone()).collect();
+        sorted.sort();
+        places.into_iter().zip(sorted).for_each(|(at, line)| lines[at] = line);
+    }
 }
 
 #[test]
 fn generated_transactions_give_postgresqls_messages() {
+    let seeds = Seeds::from_environment("ALLUVIUM_DECODING", 200);
+    let mut remaining = seeds.iter().peekable();
+    while remaining.peek().is_some() {
+        compare(&Vec::from_iter(remaining.by_ref().take(BATCH)));
+    }
+}
+
+fn compare(seeds: &[u64]) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let postgres = Postgres::start_with(std::path::Path::new(POSTGRES_PROGRAMS), &["wal_level=logical"]);
-    let seeds = Seeds::from_environment("ALLUVIUM_DECODING", 200);
-    let transactions: String = seeds.iter().map(transaction).collect();
+    let transactions: String = seeds.iter().copied().map(transaction).collect();
     // The last commit makes PostgreSQL flush the messages outside transactions.
     let script = format!("{}{transactions}INSERT INTO keyless VALUES (0);", include_str!("schema.sql"));
     run(program.address, &script);
     run(postgres.address, &script);
     for (slot, options) in READINGS {
         let [found, expected] = [program.address, postgres.address].map(|address| output(address, slot, options));
-        assert!(!seeds.is_gate || expected.len() > 20, "{slot} with {options} shows too little");
+        assert!(seeds.len() < 200 || expected.len() > 20, "{slot} with {options} shows too little");
         for (at, (found, expected)) in found.iter().zip(&expected).enumerate() {
             // wal2json 2.5 may put a comma before a message outside a transaction, which is not JSON.
             let expected = expected.replace("[,{", "[{").replace("[\n\t\t,{", "[\n\t\t{");
-            assert_eq!(*found, expected, "record {at} of {slot} with {options}");
+            assert_eq!(*found, expected, "record {at} of {slot} with {options}, from seed {}", seeds[0]);
         }
         assert_eq!(found.len(), expected.len(), "{slot} with {options}");
     }

@@ -13,6 +13,7 @@ ALTER TABLE whole REPLICA IDENTITY FULL;
 CREATE TABLE indexed (id int NOT NULL UNIQUE, n int);
 ALTER TABLE indexed REPLICA IDENTITY USING INDEX indexed_id_key;
 CREATE TABLE keyless (n int);
+CREATE UNLOGGED TABLE scratch (n int);
 CREATE TABLE long (id int PRIMARY KEY, n int, body text);
 CREATE TABLE root (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
 CREATE TABLE low PARTITION OF root FOR VALUES FROM (0) TO (5);

@@ -1,14 +1,16 @@
 //! The functions of slots, and slots across restarts, branches and restores.
 
+use std::net::SocketAddr;
 use std::process::Command;
 
 use super::consumer::Consumer;
 use crate::harness::tools::succeeded;
-use crate::harness::{Program, binary};
+use crate::harness::{Program, binary, wait_for};
 use crate::replication::{error_of, run, wait_for_rows};
 
 const SETUP: &str =
     "CREATE TABLE t (id int PRIMARY KEY); SELECT pg_create_logical_replication_slot('s', 'test_decoding');";
+const IN_CHILD: &str = "\\c -reuse-previous=on options=-calluvium.branch=child\n";
 const PEEK: &str = "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL)";
 
 #[test]
@@ -78,21 +80,52 @@ fn a_slot_is_lost_when_it_retains_too_much() {
     assert_eq!(run(address, PEEK), "3");
 }
 
+fn branch(program: &Program, arguments: &[&str]) {
+    let api = format!("http://{}", program.address_of("watch"));
+    let output = Command::new(binary()).args(["ctl", "branch"]).args(arguments).args(["--api", &api]).output();
+    succeeded("ctl", output.expect("it starts"));
+}
+
+/// Whether an update of `wide` logs its whole row. `connect` precedes the script.
+fn is_captured(address: SocketAddr, connect: &str) -> bool {
+    let script = "SELECT pg_current_wal_lsn() AS before \\gset\nUPDATE wide SET n = n + 1; SELECT pg_current_wal_lsn() - :'before' > 1200";
+    run(address, &format!("{connect}{script}")) == "t"
+}
+
+#[test]
+fn a_branch_captures_and_trims_for_its_own_slots_only() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let address = program.address;
+    let in_child = |script: &str| run(address, &format!("{IN_CHILD}{script}"));
+    run(address, "CREATE TABLE wide AS SELECT 0 AS n, string_agg(md5(i::text), '') FROM generate_series(1, 40) i");
+    run(address, &format!("{SETUP} INSERT INTO t VALUES (1)"));
+    branch(&program, &["create", "child"]);
+    wait_for("the end of capture in the branch", || !is_captured(address, IN_CHILD));
+    assert!(is_captured(address, ""));
+
+    in_child("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+    let end = in_child("SELECT pg_logical_emit_message(false, 'p', repeat('x', 2000000))");
+    assert_eq!(in_child(&PEEK.replace("peek", "get")), "1");
+    wait_for_rows(address, &format!("{IN_CHILD}SELECT restart_lsn + 1 FROM pg_replication_slots"), &end);
+    assert_eq!(in_child("SELECT * FROM alluvium_check()"), "");
+    branch(&program, &["delete", "child", "--yes"]);
+
+    assert_eq!(run(address, PEEK), "6");
+    run(address, "SELECT pg_drop_replication_slot('s')");
+    wait_for("the end of capture", || !is_captured(address, ""));
+}
+
 #[test]
 fn a_branch_has_no_slot_and_a_restore_loses_all() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
-    let (address, api) = (program.address, format!("http://{}", program.address_of("watch")));
-    let branch = |arguments: &[&str]| {
-        let output = Command::new(binary()).args(["ctl", "branch"]).args(arguments).args(["--api", &api]).output();
-        succeeded("ctl", output.expect("it starts"))
-    };
+    let address = program.address;
     run(address, &format!("{SETUP} INSERT INTO t VALUES (1)"));
     let lsn = run(address, "SELECT pg_current_wal_lsn()");
-    branch(&["create", "child"]);
-    let in_child = "\\c -reuse-previous=on options=-calluvium.branch=child\nSELECT count(*) FROM pg_replication_slots";
-    assert_eq!(run(address, in_child), "0");
-    branch(&["restore", "main", "--at", &lsn, "--yes"]);
+    branch(&program, &["create", "child"]);
+    assert_eq!(run(address, &format!("{IN_CHILD}SELECT count(*) FROM pg_replication_slots")), "0");
+    branch(&program, &["restore", "main", "--at", &lsn, "--yes"]);
     wait_for_rows(
         address,
         "SELECT wal_status, timeline_id > 1 FROM pg_replication_slots, pg_control_checkpoint()",

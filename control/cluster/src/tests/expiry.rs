@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 
+use crate::branches::replication_slots;
 use crate::{RefusalKind, Source, Storage};
 
 /// The time at which branches are made, the one at which they expire, and one at which expiry runs.
@@ -142,6 +143,24 @@ async fn the_saved_branch_of_a_restore_does_not_expire() {
     world.early.restore("trial", &now_of(MAIN_NAME), Some("saved")).await.unwrap();
     world.late.expire().await.unwrap();
     assert_eq!((world.has("trial").await, world.has("saved").await), (false, true));
+}
+
+#[tokio::test]
+async fn replication_slots_go_with_their_branch() {
+    let world = World::new().await;
+    world.create_expiring("brief").await;
+    let metadata = world.log.metadata();
+    let branches = Directory::new(world.log.metadata()).load().await.unwrap().branches;
+    for branch in branches.keys() {
+        _ = metadata
+            .compare_and_swap(&replication_slots::key(*branch), None, Some(Bytes::from_static(b"{}")))
+            .await
+            .unwrap();
+    }
+    world.late.expire().await.unwrap();
+    for branch in branches.keys() {
+        assert_eq!(metadata.get(&replication_slots::key(*branch)).await.unwrap().is_some(), *branch == MAIN_BRANCH);
+    }
 }
 
 /// A request that promises to keep the data of a branch.

@@ -65,3 +65,13 @@ fn endless_conflicts_and_a_damaged_table_are_errors() {
     world.state().value = Some((1, Bytes::from_static(b"{}")));
     assert_eq!(code(slots.maintain(&databases())), "XX001");
 }
+
+#[test]
+fn the_feed_is_trimmed_without_any_slot() {
+    let world = World::default();
+    let primary = world.start(true);
+    world.state().end = 7;
+    (0..3).for_each(|_| primary.maintain(&databases()).unwrap());
+    let state = world.state();
+    assert_eq!((state.trimmed, state.value.as_ref().unwrap().0), (7, 1), "idle rounds write nothing");
+}
