@@ -8,6 +8,8 @@ use super::{Holder, Loss, Slot, SlotTable, Slots};
 
 /// The rounds without a compute's heartbeat after which its slots are free. A new leader of the log has no heartbeats at first.
 pub(super) const ABSENT_ROUNDS: u32 = 6;
+/// The log by which `restart_lsn` trails the confirmed position at most. Monitors take its distance from the log's end for the lag.
+pub(super) const MAX_RESTART_LAG_BYTES: u64 = 16 << 20;
 
 /// The databases that a compute knows.
 #[derive(Clone, Debug)]
@@ -29,7 +31,7 @@ pub struct Totals {
 pub struct SlotStatus {
     pub name: String,
     pub slot: Slot,
-    /// The last position before the part of the feed that it still has. Clients take an own position at or below it for a gap.
+    /// A position before the confirmed one, after which the feed is complete. Clients take an own position at or below it for a gap.
     pub restart_lsn: Lsn,
     /// The size of the feed that it holds back; 0 if it is lost.
     pub retained_bytes: u64,
@@ -53,7 +55,8 @@ impl Slots {
         for (name, mut slot) in table.slots {
             let retained_bytes = if slot.lost.is_some() { 0 } else { self.feed.bytes_after(Lsn(slot.confirmed))? };
             let safe_bytes = self.config.max_retained_bytes.saturating_sub(retained_bytes);
-            let restart_lsn = Lsn(self.feed.floor()?.0.max(slot.created).min(slot.confirmed).saturating_sub(1));
+            let oldest = self.feed.floor()?.0.max(slot.created).min(slot.confirmed).saturating_sub(1);
+            let restart_lsn = Lsn(oldest.max(slot.confirmed.saturating_sub(MAX_RESTART_LAG_BYTES)));
             let local = self.local.lock();
             slot.holder = slot.holder.or(local.claims.get(&name).map(|claim| claim.holder));
             let totals = local.totals.get(&slot.id).copied().unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::slots::Loss;
-use crate::slots::maintenance::ABSENT_ROUNDS;
+use crate::slots::maintenance::{ABSENT_ROUNDS, MAX_RESTART_LAG_BYTES};
 
 fn code<T>(result: Result<T>) -> String {
     result.map_or_else(|error| error.code().to_owned(), |_| String::new())
@@ -74,4 +74,16 @@ fn the_feed_is_trimmed_without_any_slot() {
     (0..3).for_each(|_| primary.maintain(&databases()).unwrap());
     let state = world.state();
     assert_eq!((state.trimmed, state.value.as_ref().unwrap().0), (7, 1), "idle rounds write nothing");
+}
+
+#[test]
+fn restart_lsn_follows_a_consumer_while_nothing_is_trimmed() {
+    let world = World::default();
+    let slots = world.start(false);
+    let held = create(&slots, "a", 10, false, &Arc::default()).unwrap();
+    for (confirmed, restart) in [(20, 9), (MAX_RESTART_LAG_BYTES + 50, 50)] {
+        world.state().end = confirmed;
+        held.advance(Lsn(confirmed)).unwrap();
+        assert_eq!(slots.statuses(&databases()).unwrap()[0].restart_lsn, Lsn(restart));
+    }
 }
