@@ -77,6 +77,11 @@ fn a_stream_resumes_at_the_confirmed_or_the_requested_position() {
         consumer.start(from);
         assert_eq!(consumer.transaction(), *expected);
     }
+    for _ in 0..5 {
+        // This closes the last connection, whose slot is then still being released.
+        consumer = Consumer::connect(address);
+        consumer.start(third.1);
+    }
 
     let unpublished = "CREATE TABLE other AS SELECT 1; SELECT pg_current_wal_lsn()";
     let current: Lsn = run(address, unpublished).parse().expect("an LSN");

@@ -14,8 +14,10 @@ use alluvium_types::functions::EvalContext;
 
 use crate::{Session, SessionContext};
 
-/// The time between two attempts to drop a slot that is in use.
-const DROP_INTERVAL: Duration = Duration::from_millis(20);
+/// The time between two attempts at a slot that is in use.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The retries of a command that does not wait. A release takes a write to the log, and clients reconnect at once.
+const RETRIES: u64 = 50;
 
 /// The state that a session keeps between commands.
 #[derive(Default)]
@@ -88,9 +90,21 @@ impl SessionContext {
         own.map_or_else(|| self.server.slots()?.acquire(name, &self.interrupt).map(Arc::new), Ok)
     }
 
+    /// Repeats an attempt while it finds its slot in use.
+    fn when_free<T>(&self, retries: u64, attempt: impl Fn() -> Result<T>) -> Result<T> {
+        for _ in 0..retries {
+            match attempt() {
+                Err(error) if error.state() == SqlState::OBJECT_IN_USE => self.interrupt.check()?,
+                outcome => return outcome,
+            }
+            std::thread::park_timeout(RETRY_INTERVAL);
+        }
+        attempt()
+    }
+
     /// Takes a slot of this database that is not lost.
     pub(super) fn acquire_slot(&self, name: &str) -> Result<Arc<HeldSlot>> {
-        let slot = self.any_slot(name)?;
+        let slot = self.when_free(RETRIES, || self.any_slot(name))?;
         if slot.readable()?.database != self.database {
             let message = format!("replication slot \"{name}\" was not created in this database");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -116,13 +130,7 @@ impl SessionContext {
     }
 
     pub(super) fn drop_slot(&self, name: &str, waits: bool) -> Result<()> {
-        while let Err(error) = self.any_slot(name).and_then(|slot| slot.remove()) {
-            if !waits || error.state() != SqlState::OBJECT_IN_USE {
-                return Err(error);
-            }
-            self.interrupt.check()?;
-            std::thread::park_timeout(DROP_INTERVAL);
-        }
+        self.when_free(if waits { u64::MAX } else { RETRIES }, || self.any_slot(name)?.remove())?;
         self.slots.lock().temporary.retain(|slot| slot.name() != name);
         Ok(())
     }
