@@ -219,6 +219,14 @@ fn unlogged_tables_are_not_published() {
 }
 
 #[test]
+fn a_publication_of_ddl_sends_the_rows_of_a_table_that_becomes_logged() {
+    let bed = Bed::new("CREATE PUBLICATION p FOR ALL TABLES WITH (ddl = true)");
+    bed.run(&mut connect(&bed.server), "CREATE UNLOGGED TABLE t AS SELECT 1 AS a; ALTER TABLE t SET LOGGED").unwrap();
+    let changes = bed.changes(Lsn::ZERO).join("; ");
+    assert!(changes.contains("CREATE UNLOGGED TABLE") && changes.ends_with("Truncate 1; Insert t (1)"), "{changes}");
+}
+
+#[test]
 fn long_values_follow_the_identity_and_the_filter() {
     let bed = Bed::new(
         "CREATE TABLE t (id int PRIMARY KEY, a text, b text); CREATE PUBLICATION p FOR TABLE t WHERE (id > 0)",

@@ -57,6 +57,11 @@ impl Outcome {
         }
     }
 
+    /// Notes that a table was unlogged, so that subscribers lack its rows.
+    pub fn note_logged(&mut self, table: &Table) {
+        self.unrepeatable.entry(table.oid).or_default().extend(0..table.columns.len());
+    }
+
     /// Notes that a column of all rows is computed by an expression.
     pub fn note_computed(&mut self, table: Oid, column: usize, expr: &Expr) {
         if require_immutable(expr, "").is_err() {
@@ -120,7 +125,7 @@ impl DdlTransaction<'_> {
 
     /// Captures the definition of the table of CREATE TABLE AS, before its rows.
     pub fn capture_definition(&mut self, table: &Table, statement: &CreateTableAs) -> Result<()> {
-        if table.is_publishable() && self.publishes_ddl()? {
+        if table.materialized.is_none() && !self.is_temporary(table.schema) && self.publishes_ddl()? {
             self.emit_statement(self.definition_text(table, statement))?;
         }
         Ok(())

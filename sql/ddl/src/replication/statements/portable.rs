@@ -101,7 +101,8 @@ impl DdlTransaction<'_> {
         };
         let columns: Vec<String> = table.columns.iter().map(define).collect();
         let mut out = Printer::default();
-        out.text("CREATE TABLE ").text(&self.catalog.qualified_name(table.schema, &table.name));
+        out.text(if table.marks.is_unlogged { "CREATE UNLOGGED TABLE " } else { "CREATE TABLE " });
+        out.text(&self.catalog.qualified_name(table.schema, &table.name));
         out.text(" (").text(&columns.join(", ")).text(")").parenthesized_clause(" WITH ", &statement.storage.options);
         out.finish()
     }

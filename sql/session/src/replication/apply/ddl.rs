@@ -40,7 +40,7 @@ impl Applier {
         }
         // The tables that other sessions have created meanwhile are committed.
         let committed = runner.context.server.catalogs.committed(runner.context.database)?;
-        for table in after.tables().filter(|table| table.is_publishable()) {
+        for table in after.tables().filter(|table| table.is_publishable() || table.marks.is_unlogged) {
             if before.table(table.oid).is_none() && committed.table(table.oid).is_none() {
                 self.worker.with_progress(|rows| rows.put_table(table.oid, Some(Copied::default())))?;
                 self.relations.subscribe(table.oid);
