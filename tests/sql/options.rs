@@ -197,6 +197,9 @@ async fn statements_are_logged_without_passwords() {
     run(&admin, "SET log_statement = 'all'; SET log_min_duration_statement = 0").await;
     run(&admin, "ALTER ROLE app PASSWORD E'unlogged'; DO $$ BEGIN ALTER ROLE app PASSWORD 'unlogged'; END $$").await;
     assert_eq!(state(admin.batch_execute("ALTER ROLE app PASSWORD 'unlogged").await), "42601");
+    for statement in ["SET log_min_messages = fatal", "SELECT 'unlogged'", "RESET log_min_messages"] {
+        run(&admin, statement).await;
+    }
     run(&admin, "SELECT 'last'").await;
 
     let log = server.log_with("'last'").await;

@@ -41,7 +41,12 @@ pub const LIMITED: &[Definition] = &[
     )),
     superuser(limited("log_executor_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_lock_waits", Kind::Bool, &["off"], "Lock waits are not logged; see pg_locks.")),
-    superuser(limited("log_min_messages", LOG_LEVELS, &["warning"], "The server log is filtered by ALLUVIUM_LOG.")),
+    superuser(limited(
+        "log_min_messages",
+        LOG_LEVELS,
+        &["warning", "fatal"],
+        "The server log is filtered by ALLUVIUM_LOG. With fatal, no statements are logged.",
+    )),
     superuser(limited("log_parser_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_planner_stats", Kind::Bool, &["off"], NO_USAGE)),
     superuser(limited("log_statement_stats", Kind::Bool, &["off"], NO_USAGE)),

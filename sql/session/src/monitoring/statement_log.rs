@@ -125,6 +125,9 @@ impl Session {
     }
 
     fn write_log(&self, event: &str, text: Option<&str>) {
+        if self.context.settings.lock().raw("log_min_messages") == "fatal" {
+            return;
+        }
         let masked = text.map(without_passwords);
         let session = &self.context.activity;
         tracing::info!(
