@@ -68,6 +68,21 @@ fn functions_read_and_move_a_slot_that_survives_a_kill() {
 }
 
 #[test]
+fn a_condition_guards_the_creation_of_a_slot() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let create = "pg_create_logical_replication_slot('s', 'pgoutput')";
+    let is_missing = "NOT EXISTS (SELECT FROM pg_replication_slots)";
+    for ensure in [
+        format!("SELECT slot_name FROM {create} WHERE {is_missing}"),
+        format!("SELECT ({create}).slot_name WHERE {is_missing}"),
+        format!("SELECT CASE WHEN {is_missing} THEN ({create}).slot_name END"),
+    ] {
+        assert_eq!(run(program.address, &format!("{ensure}; {ensure}; SELECT pg_drop_replication_slot('s')")), "s");
+    }
+}
+
+#[test]
 fn a_slot_is_lost_when_it_retains_too_much() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_with(directory.path(), &["--max-slot-wal-keep-size", "1MiB"]);

@@ -3,6 +3,9 @@
 //!
 //! It may run again over its own result. A predicate then takes the same way as before, and is dropped where it meets its copy.
 
+use alluvium_types::functions::Volatility;
+use alluvium_types::{DataType, Datum};
+
 use super::constant_folding::fold;
 use super::equal_values::{depends_only_on, tells_equal_values_apart};
 use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
@@ -127,6 +130,13 @@ impl Planner<'_> {
                 let right = Box::new(self.push(*right, for_right));
                 let rel = Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns };
                 rel.filtered(stay)
+            }
+            Rel::Function { ref function, .. }
+                if function.is_builtin() && function.volatility() == Volatility::Volatile =>
+            {
+                let produced = ColumnSet::output(&rel);
+                let (stay, go) = split(predicates, |p| ColumnSet::of(p).intersects(&produced) || p.is_volatile());
+                go.into_iter().fold(rel, only_if).filtered(stay)
             }
             mut other => {
                 // Limits, locks, DML: nothing passes; leaves: nothing to pass to.
@@ -253,4 +263,12 @@ fn merged(mut own: Vec<Scalar>, mut predicates: Vec<Scalar>) -> Vec<Scalar> {
 
 fn split(predicates: Vec<Scalar>, stays: impl Fn(&Scalar) -> bool) -> (Vec<Scalar>, Vec<Scalar>) {
     predicates.into_iter().partition(|predicate| stays(predicate))
+}
+
+/// A one-time filter: `input` does not run, and so has no side effect, unless a condition holds that reads none of its columns.
+fn only_if(input: Rel, condition: Scalar) -> Rel {
+    let data_type = DataType::INT8;
+    let otherwise = Some(Box::new(Scalar::Literal { value: Datum::Int8(0), data_type }));
+    let limit = Scalar::Case { branches: vec![(condition, Scalar::null(data_type))], otherwise, data_type };
+    Rel::Limit { input: Box::new(input), limit: Some(limit), offset: None, ties: Vec::new() }
 }

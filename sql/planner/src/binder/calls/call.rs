@@ -5,7 +5,7 @@ use alluvium_syntax::ast::{self, Expr, OrderBy};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::extensions::extension_of_function;
 use alluvium_types::functions::framework::variadic::{spread_function, variadic_function};
-use alluvium_types::functions::system::replication::takes_variadic_array;
+use alluvium_types::functions::system::replication::{returns_one_row, takes_variadic_array};
 use alluvium_types::functions::{FunctionKind, Intrinsic, Overloads};
 use alluvium_types::{BaseType, Category, DataType};
 
@@ -15,8 +15,8 @@ use super::routine_call::{Meaning, PROCEDURE_MARK};
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Scope};
 use crate::binder::queries::order;
-use crate::logical::rel::SetCall;
-use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
+use crate::logical::rel::{Rel, SetCall};
+use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
 
 /// The parts of a call.
 pub(crate) struct Call<'a> {
@@ -180,7 +180,8 @@ impl Binder<'_> {
             return self.coerce(arg.clone(), to, Context::Explicit);
         }
         if let Some(resolved) = resolve::table_function(&call.overloads, &types)? {
-            if !scope.clause.allows_sets() || scope.level.in_aggregate.get() {
+            let is_value = matches!(scope.clause, Clause::Select | Clause::Where) && returns_one_row(name);
+            if !is_value && (!scope.clause.allows_sets() || scope.level.in_aggregate.get()) {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     format!("set-returning functions are not allowed in {}", scope.clause.name()),
@@ -193,7 +194,16 @@ impl Binder<'_> {
                 _ => self.columns.add_row(&row_type, name),
             };
             let set = SetCall { column, function: resolved.function, args: coerced, row_type };
-            return Ok(self.add_set(set, scope));
+            if !is_value {
+                return Ok(self.add_set(set, scope));
+            }
+            return Ok(Scalar::Subquery(Box::new(Subquery {
+                kind: SubqueryKind::Scalar,
+                query: Rel::ProjectSet { input: Box::new(Rel::unit()), sets: vec![set] },
+                output: vec![column],
+                data_type: DataType::RECORD,
+                is_subplan: true,
+            })));
         }
         self.has_collations |= name == "pg_collation_for";
         match call.overloads.function(&types) {

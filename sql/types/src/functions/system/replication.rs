@@ -95,6 +95,11 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
     answered!("pg_control_checkpoint", &[], CHECKPOINT_COLUMNS, F::ControlCheckpoint),
 ];
 
+/// Whether the function of this name returns exactly one row. In PostgreSQL it then returns a record, and not a set.
+pub fn returns_one_row(name: &str) -> bool {
+    TABLE_FUNCTIONS.iter().any(|function| function.name == name) && !takes_variadic_array(name, PACKED.len())
+}
+
 /// Whether a set-returning function of this name has so many arguments, of which the last is a VARIADIC array.
 pub fn takes_variadic_array(name: &str, arguments: usize) -> bool {
     arguments == PACKED.len() && TABLE_FUNCTIONS.iter().any(|function| function.name == name && function.args == PACKED)
