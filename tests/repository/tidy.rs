@@ -33,6 +33,7 @@ const CRATES: &[&str] = &[
     "compute/failover",
     "compute/wire",
     "compute/replication",
+    "control/import",
     "control/api",
     "benches/workload",
     "alluvium",
@@ -576,7 +577,9 @@ fn every_metric_is_documented() {
     };
     let mut in_code = BTreeSet::new();
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
-        if CRATES.iter().any(|name| path.starts_with(&format!("{name}/src/"))) {
+        // There, such names are those of SQL objects.
+        let names_objects = path.starts_with("sql/types/") || path.starts_with("sql/catalog/");
+        if !names_objects && CRATES.iter().any(|name| path.starts_with(&format!("{name}/src/"))) {
             let quoted = text.lines().flat_map(|line| line.split('"').skip(1).step_by(2));
             in_code.extend(quoted.filter(|text| is_name(text)).map(str::to_owned));
         }

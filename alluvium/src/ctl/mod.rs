@@ -1,6 +1,6 @@
 //! `alluvium ctl`: the command-line client of the admin API.
 //!
-//! [`arrange`] gives every command the options of [`api::ApiArguments`], except for the few that run when no API exists.
+//! [`arrange`] gives every command the options of [`api::ApiArguments`], except for the few that do not use the API.
 
 mod api;
 mod backup;
@@ -8,6 +8,7 @@ mod backup_inspect;
 mod branch;
 mod console;
 mod disaster_recovery;
+mod import;
 mod instance;
 mod log;
 mod memory;
@@ -31,7 +32,7 @@ use self::output::Output;
 use crate::process::shell;
 
 /// The commands without `--api`.
-const OFFLINE: &[&str] = &["secrets", "certificates", "prepare-store"];
+const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store"];
 
 /// The sections of `alluvium ctl --help`.
 const SUBJECTS: &[(&str, &[&str])] = &[
@@ -103,6 +104,11 @@ enum CtlCommand {
     ///
     /// The command authenticates with the directory's operator-token. --token-file applies only before the first step.
     RotateTokens(secrets::RotateArguments),
+    /// Moves a running PostgreSQL database into Alluvium, and back.
+    ///
+    /// Without a subcommand, it checks the source, copies it, and returns once Alluvium follows its changes. Repeat any command to
+    /// resume it. It connects to both databases, so it has no --api. It needs pg_dump of the source's version or later.
+    Import(Box<import::ImportArguments>),
     /// Generates the passwords and tokens of a new cluster.
     ///
     /// It runs before the cluster exists, so it has no --api. Existing files are kept.
@@ -175,6 +181,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Repair(arguments) => repair::run(*arguments, &api().await?).await,
         CtlCommand::Log(command) => log::run(command, &api().await?).await,
         CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, output).await,
+        CtlCommand::Import(arguments) => import::run(*arguments, matches, output).await,
         CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output),
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,

@@ -1,0 +1,251 @@
+//! `alluvium ctl import`: the options and the output of `alluvium_import`.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::SqlError;
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_import::{Address, Context, StartOptions, SwitchOptions, Unkeyed};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Subcommand, ValueEnum};
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::output::{Output, cell, message, printable, size};
+
+/// Settings of `alluvium ctl import`.
+#[derive(Args)]
+pub struct ImportArguments {
+    /// Connection string of the PostgreSQL database. It may contain a password only in the environment.
+    #[arg(long, env = "ALLUVIUM_IMPORT_FROM", hide_env_values = true, global = true)]
+    from: Option<String>,
+    /// Connection string of a new or empty database in Alluvium, for a superuser. It may contain a password only in the environment.
+    #[arg(long, env = "ALLUVIUM_IMPORT_TO", hide_env_values = true, global = true)]
+    to: Option<String>,
+    /// File with the password for --from.
+    #[arg(long, env = "ALLUVIUM_IMPORT_FROM_PASSWORD_FILE", global = true)]
+    from_password_file: Option<PathBuf>,
+    /// File with the password for --to.
+    #[arg(long, env = "ALLUVIUM_IMPORT_TO_PASSWORD_FILE", global = true)]
+    to_password_file: Option<PathBuf>,
+    /// Only list everything that would not carry over.
+    #[arg(long)]
+    check: bool,
+    /// Number of tables that are copied, and of indexes that are built, at a time.
+    #[arg(long, short, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=16))]
+    jobs: u8,
+    /// Treatment of tables without a primary key or another replica identity: `full` or `copy`.
+    #[arg(long)]
+    unkeyed: Option<UnkeyedArgument>,
+    /// Leave out the objects that the check lists as unsupported.
+    #[arg(long)]
+    skip_unsupported: bool,
+    /// Continue after the changes of the source's schema have been repeated at the target.
+    #[arg(long, conflicts_with = "check")]
+    accept_schema: bool,
+    /// Keywords in which Alluvium's connection to the source differs from --from, such as "host=10.0.0.5 port=5432".
+    #[arg(long)]
+    source_route: Option<String>,
+
+    #[command(subcommand)]
+    command: Option<ImportCommand>,
+}
+
+/// The options that have no meaning for a subcommand.
+const START_OPTIONS: [&str; 6] = ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "source_route"];
+
+#[derive(Clone, Copy, ValueEnum)]
+enum UnkeyedArgument {
+    /// Give them REPLICA IDENTITY FULL, and stream their changes.
+    Full,
+    /// Copy them at the cutover, while writes pause.
+    Copy,
+}
+
+#[derive(Subcommand)]
+enum ImportCommand {
+    /// Shows the step, the lag and any problems.
+    Status,
+    /// Compares every row on both sides, while the source is written to.
+    Verify,
+    /// Moves the writes to Alluvium.
+    Cutover {
+        /// Stream all later changes to the source, so that `rollback` is possible.
+        #[arg(long)]
+        keep_source_current: bool,
+        /// Keywords in which the source's connection to Alluvium differs from --to, such as "host=10.0.0.9 port=5432".
+        #[arg(long, requires = "keep_source_current")]
+        target_route: Option<String>,
+        #[command(flatten)]
+        switch: SwitchArguments,
+    },
+    /// Moves the writes back to the source.
+    Rollback(SwitchArguments),
+    /// Ends the import after its cutover, and gives up the way back.
+    Finish,
+    /// Ends the import before its cutover or after a rollback, and removes it from the source.
+    Abort,
+}
+
+#[derive(Args)]
+struct SwitchArguments {
+    /// Pause of writes after which the command gives up, and lets them continue where they were.
+    #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
+    timeout: Duration,
+    /// Shell command that points the application at the other database. It runs as soon as that accepts writes.
+    #[arg(long)]
+    then: Option<String>,
+}
+
+impl From<SwitchArguments> for SwitchOptions {
+    fn from(SwitchArguments { timeout, then }: SwitchArguments) -> Self {
+        Self { timeout, then }
+    }
+}
+
+/// Runs the command. A signal makes it fail at its next wait, so that it can end a pause of writes.
+pub async fn run(arguments: ImportArguments, matches: &ArgMatches, output: Output) -> Result<(), String> {
+    if arguments.command.is_some()
+        && let Some(option) = START_OPTIONS.iter().find(|option| is_on_command_line(matches, option))
+    {
+        return Err(format!("--{} cannot be used with a subcommand", option.replace('_', "-")));
+    }
+    let interrupt = Arc::new(Interrupt::default());
+    let context = Context {
+        source: address("from", arguments.from.as_deref(), arguments.from_password_file.as_deref(), matches)?,
+        target: address("to", arguments.to.as_deref(), arguments.to_password_file.as_deref(), matches)?,
+        interrupt: interrupt.clone(),
+        report,
+    };
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    // The other commands may run under nohup.
+    if matches!(arguments.command, Some(ImportCommand::Cutover { .. } | ImportCommand::Rollback(_))) {
+        kinds.push(SignalKind::hangup());
+    }
+    for kind in kinds {
+        let (mut signals, interrupt) = (signal(kind).map_err(message)?, interrupt.clone());
+        tokio::spawn(async move {
+            signals.recv().await;
+            interrupt.raise(InterruptReason::UserCancel);
+        });
+    }
+    tokio::task::spawn_blocking(move || execute(arguments, &context, output)).await.map_err(message)?
+}
+
+fn is_on_command_line(matches: &ArgMatches, option: &str) -> bool {
+    matches.value_source(option) == Some(ValueSource::CommandLine)
+}
+
+fn address(
+    option: &str,
+    text: Option<&str>,
+    password_file: Option<&Path>,
+    matches: &ArgMatches,
+) -> Result<Address, String> {
+    let variable = format!("ALLUVIUM_IMPORT_{}", option.to_uppercase());
+    let address = Address::parse(text.ok_or_else(|| format!("give --{option} or {variable}"))?).map_err(explain)?;
+    match (address.get("password"), password_file) {
+        (Some(_), _) if is_on_command_line(matches, option) => Err(format!(
+            "other users could see the password in --{option}: put the string into {variable}, or use --{option}-password-file"
+        )),
+        (None, Some(file)) => {
+            let password = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+            Ok(address.with("password", password.trim_end_matches(['\r', '\n'])))
+        }
+        _ => Ok(address),
+    }
+}
+
+/// Prints a line about progress. A closed terminal must not end the command while writes pause.
+fn report(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", printable(line));
+}
+
+fn explain(error: SqlError) -> String {
+    error.message().lines().map(printable).collect::<Vec<_>>().join("\n")
+}
+
+fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Result<(), String> {
+    let done = |result: Value, text: &str| output.show(&result, |_| println!("{text}"));
+    let switched = |pause: Option<Duration>, text: &str| {
+        let pause_ms = pause.map(|pause| pause.as_millis() as u64);
+        let pause = pause_ms.map(|pause_ms| format!(" They paused for {pause_ms} ms.")).unwrap_or_default();
+        done(json!({ "pause_ms": pause_ms }), &format!("{text}{pause}"));
+    };
+    let options = StartOptions {
+        jobs: arguments.jobs,
+        unkeyed: arguments.unkeyed.map(|choice| match choice {
+            UnkeyedArgument::Full => Unkeyed::Full,
+            UnkeyedArgument::Copy => Unkeyed::Copy,
+        }),
+        skips_unsupported: arguments.skip_unsupported,
+        accepts_schema: arguments.accept_schema,
+        source_route: arguments.source_route.unwrap_or_default(),
+    };
+    match arguments.command {
+        None if arguments.check => {
+            let findings = alluvium_import::check(context, &options).map_err(explain)?;
+            findings.iter().for_each(|finding| output.note(printable(&finding.to_string())));
+            output.finish(&json!({ "findings": findings }));
+            options.accept(&findings).map_err(explain)?;
+            output.note("The import can begin.");
+        }
+        None => {
+            alluvium_import::start(context, &options).map_err(explain)?;
+            done(
+                json!({ "step": "following" }),
+                "Alluvium follows the source. Next: `import verify` and `import cutover`.",
+            );
+        }
+        Some(ImportCommand::Status) => {
+            output.show(&json!(alluvium_import::status(context).map_err(explain)?), print_status)
+        }
+        Some(ImportCommand::Verify) => verify(context, output)?,
+        Some(ImportCommand::Cutover { keep_source_current, target_route, switch }) => {
+            let way_back = keep_source_current.then_some(target_route.as_deref().unwrap_or_default());
+            let pause = alluvium_import::cut_over(context, &switch.into(), way_back).map_err(explain)?;
+            switched(pause, "Alluvium takes the writes.");
+        }
+        Some(ImportCommand::Rollback(switch)) => {
+            let pause = alluvium_import::roll_back(context, &switch.into()).map_err(explain)?;
+            switched(pause, "The source takes the writes again.");
+        }
+        Some(ImportCommand::Finish) => {
+            alluvium_import::finish(context).map_err(explain)?;
+            done(json!({}), "The import is finished. The source stays read-only.");
+        }
+        Some(ImportCommand::Abort) => {
+            alluvium_import::abort(context).map_err(explain)?;
+            done(json!({}), "The import has been removed from the source.");
+        }
+    }
+    Ok(())
+}
+
+fn verify(context: &Context, output: Output) -> Result<(), String> {
+    let verification = alluvium_import::verify(context).map_err(explain)?;
+    for table in &verification.unstreamed {
+        output.note(printable(&format!("{table}: not compared, because it is copied at the cutover")));
+    }
+    for difference in &verification.differences {
+        output.note(printable(&format!("{}: row {} {}", difference.table, difference.key, difference.problem)));
+    }
+    output.finish(&json!(verification));
+    if !verification.differences.is_empty() {
+        return Err("the two sides differ".to_owned());
+    }
+    output.note(format!("All {} rows of {} tables are equal.", verification.rows, verification.tables));
+    Ok(())
+}
+
+fn print_status(status: &Value) {
+    for (name, value) in status.as_object().into_iter().flatten() {
+        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        for value in values.iter().filter(|value| !value.is_null()) {
+            let text = if name.ends_with("_bytes") { size(value) } else { cell(value) };
+            println!("{:16}{}", name.trim_end_matches("_bytes").replace('_', " "), printable(&text));
+        }
+    }
+}

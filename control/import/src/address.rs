@@ -1,0 +1,67 @@
+//! [`Address`]: a connection string in the forms that libpq and our own client need.
+
+use alluvium_base::error::Result;
+use alluvium_replication::client::ConnectionString;
+
+use crate::failure;
+
+/// A database and a role. Certificates and keys are named by their files, as for libpq.
+#[derive(Clone)]
+pub struct Address(ConnectionString);
+
+impl Address {
+    /// Reads a URL or `key=value` pairs. The defaults are filled in, because those of libpq differ from ours.
+    pub fn parse(text: &str) -> Result<Self> {
+        let given = Self(ConnectionString::parse(text)?);
+        let user = given.get("user").unwrap_or("postgres");
+        let mut address = given.clone();
+        for (keyword, default) in [("host", "localhost"), ("port", "5432"), ("user", user), ("dbname", user)] {
+            address = address.with(keyword, given.get(keyword).unwrap_or(default));
+        }
+        Ok(address)
+    }
+
+    /// The value of a keyword.
+    pub fn get(&self, keyword: &str) -> Option<&str> {
+        self.0.get(keyword)
+    }
+
+    /// A copy with another value for a keyword. An empty value removes it.
+    pub fn with(&self, keyword: &str, value: &str) -> Self {
+        let mut changed = self.clone();
+        changed.0.set(keyword, value);
+        changed
+    }
+
+    pub(crate) fn database(&self) -> &str {
+        self.get("dbname").unwrap_or_default()
+    }
+
+    /// `host:port/database`.
+    pub(crate) fn location(&self) -> String {
+        let [host, port] = ["host", "port"].map(|keyword| self.get(keyword).unwrap_or_default());
+        format!("{host}:{port}/{}", self.database())
+    }
+
+    /// The address for a subscription, in which the `key=value` pairs of `route` replace those that the command uses.
+    pub(crate) fn routed(&self, route: &str) -> Result<Self> {
+        Self::parse(&format!("{} {route}", self.with("application_name", "").for_libpq()))
+    }
+
+    /// The text for libpq, including the password.
+    pub(crate) fn for_libpq(&self) -> String {
+        self.0.reveal()
+    }
+
+    /// The string for our own client, which takes the contents of files.
+    pub(crate) fn for_client(&self) -> Result<ConnectionString> {
+        let mut string = self.0.clone();
+        for keyword in ["sslrootcert", "sslcert", "sslkey"] {
+            if let Some(path) = self.get(keyword).filter(|path| *path != "system") {
+                let unreadable = |error| failure(format!("cannot read the file that {keyword} names: {error}"));
+                string.set(keyword, &std::fs::read_to_string(path).map_err(unreadable)?);
+            }
+        }
+        Ok(string)
+    }
+}

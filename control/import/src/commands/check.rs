@@ -1,0 +1,271 @@
+//! The check: everything that would not carry over. It only reads the source, and tries the schema in a scratch database.
+
+use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_literal;
+use serde::Serialize;
+
+use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
+use crate::layout::{SourceTable, with_relations};
+use crate::server::{Server, Side};
+use crate::state::{Plan, Registry};
+use crate::{Context, StartOptions, Unkeyed, dump, failure, roles, schema};
+
+/// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
+const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
+        WHEN 'b' THEN format('LC_COLLATE %1$L LC_CTYPE %1$L', j ->> 'datlocale')
+        WHEN 'i' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER icu ICU_LOCALE %L', datcollate, datctype,
+            coalesce(j ->> 'datlocale', j ->> 'daticulocale')) || coalesce(' ICU_RULES ' || quote_literal(j ->> 'daticurules'), '')
+        ELSE format('LC_COLLATE %L LC_CTYPE %L', datcollate, datctype) END
+    FROM (SELECT datcollate, datctype, to_jsonb(d) AS j FROM pg_database d WHERE datname = current_database()) d";
+
+/// An entry of a GIN or GiST index has 2,500 bytes for a term and the primary key. Longer keys than this leave little for the term.
+const LONG_KEY_BYTES: usize = 2000;
+
+/// The weight of a finding, heaviest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// The import cannot begin.
+    Error,
+    /// The import can begin only without the object.
+    Unsupported,
+    /// Something will be different, or needs attention.
+    Warning,
+}
+
+/// One result of the check.
+#[derive(Serialize)]
+pub struct Finding {
+    /// Its weight.
+    pub level: Level,
+    /// The object or setting.
+    pub object: String,
+    /// The problem, and its remedy if there is one.
+    pub message: String,
+}
+
+impl Finding {
+    pub(crate) fn new(level: Level, object: &str, message: &str) -> Self {
+        Self { level, object: object.to_owned(), message: message.to_owned() }
+    }
+}
+
+impl std::fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.level.serialize(&mut *formatter)?;
+        write!(formatter, ": {}: {}", self.object, self.message)
+    }
+}
+
+/// Lists the findings for an import with these options. [`StartOptions::accept`] judges them.
+pub fn check(context: &Context, options: &StartOptions) -> Result<Vec<Finding>> {
+    let mut registry = Registry::create(context)?.locked()?;
+    if registry.has_import()? {
+        return Err(failure("this import has already begun: see `import status`"));
+    }
+    Ok(Check::run(context, options, &mut registry)?.findings)
+}
+
+/// The results of a check.
+pub(super) struct Check<'a> {
+    context: &'a Context,
+    options: &'a StartOptions,
+    source: Server,
+    pub findings: Vec<Finding>,
+    pub plan: Plan,
+    pub estimated_rows: u64,
+}
+
+impl<'a> Check<'a> {
+    pub fn run(context: &'a Context, options: &'a StartOptions, registry: &mut Registry) -> Result<Self> {
+        context.say("checking the source, and trying its schema");
+        let mut source = Server::connect(Side::Source, &context.source, &context.interrupt)?;
+        let (source_identity, skips_large_objects) = (source.value(SOURCE_IDENTITY)?, source.exists(LARGE_OBJECTS)?);
+        let plan = Plan { source_identity, skips_large_objects, ..Plan::default() };
+        let mut check = Self { context, options, source, findings: Vec::new(), plan, estimated_rows: 0 };
+        check.catalogs()?;
+        check.replication()?;
+        check.long_keys()?;
+        let locale = check.database(registry)?;
+        let scratch = format!("alluvium_check_{}", dump::hash(context.target.database()));
+        let drop_scratch = format!("DROP DATABASE IF EXISTS {scratch} WITH (FORCE)");
+        registry.server.run(&drop_scratch)?;
+        let tried = check.create_scratch(&mut registry.server, &scratch, &locale).and_then(|()| check.schema(&scratch));
+        tried.and(registry.server.run(&drop_scratch))?;
+        check.tables()?;
+        check.findings.sort_by_key(|finding| finding.level);
+        Ok(check)
+    }
+
+    fn add(&mut self, level: Level, object: &str, message: &str) {
+        self.findings.push(Finding::new(level, object, message));
+    }
+
+    fn catalogs(&mut self) -> Result<()> {
+        for row in self.source.rows(&with_relations(include_str!("../sql/findings.sql")))? {
+            let level = match row.text(0)? {
+                "warning" => Level::Warning,
+                "unsupported" => Level::Unsupported,
+                _ => Level::Error,
+            };
+            self.add(level, row.text(1)?, row.text(2)?);
+        }
+        Ok(())
+    }
+
+    fn replication(&mut self) -> Result<()> {
+        let needed = i64::from(self.options.jobs) + 1;
+        for (setting, view) in
+            [("max_replication_slots", "pg_replication_slots"), ("max_wal_senders", "pg_stat_replication")]
+        {
+            let free: i64 =
+                self.source.value(&format!("SELECT current_setting('{setting}')::int - count(*) FROM {view}"))?;
+            if free < needed {
+                self.add(
+                    Level::Error,
+                    setting,
+                    &format!("leaves {free} free, and the import needs {needed}: one more than --jobs"),
+                );
+            }
+        }
+        if let Err(error) = self.source.replication_sibling() {
+            self.add(Level::Error, "replication connection", error.message());
+        }
+        Ok(())
+    }
+
+    fn long_keys(&mut self) -> Result<()> {
+        let candidates = with_relations(
+            "SELECT r.name, string_agg(format('octet_length(%I::text)', attname), ' + ')
+             FROM relations r JOIN pg_index k ON k.indrelid = r.oid AND k.indisprimary
+             JOIN pg_attribute ON attrelid = r.oid AND attnum = ANY (k.indkey) AND attlen < 0
+             WHERE has_table_privilege(r.oid, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE')
+                 AND NOT row_security_active(r.oid) AND r.oid IN (
+                     SELECT indrelid FROM pg_index JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = c.relam
+                     WHERE amname IN ('gin', 'gist'))
+             GROUP BY 1",
+        );
+        for row in self.source.rows(&candidates)? {
+            let (table, length) = (row.text(0)?, row.text(1)?);
+            if self.source.exists(&format!("SELECT 1 FROM ONLY {table} WHERE {length} > {LONG_KEY_BYTES} LIMIT 1"))? {
+                self.add(Level::Warning, table, "has primary keys that may be too long for its GIN or GiST index");
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the target's database, or plans its creation. Returns the locale that it will have.
+    fn database(&mut self, registry: &mut Registry) -> Result<String> {
+        let wanted: String = self.source.value(LOCALE)?;
+        if !registry.has_database()? {
+            self.plan.database_options = Some(wanted.clone());
+            return Ok(wanted);
+        }
+        let mut target = Server::connect(Side::Target, &self.context.target, &self.context.interrupt)?;
+        let objects = "SELECT 1 FROM pg_namespace WHERE CASE nspname
+            WHEN 'public' THEN oid IN (SELECT relnamespace FROM pg_class UNION ALL SELECT pronamespace FROM pg_proc
+                UNION ALL SELECT typnamespace FROM pg_type)
+            ELSE oid >= 16384 AND nspname !~ '^pg_' END";
+        if target.exists(objects)? {
+            self.add(Level::Error, "target", "the database is not empty; name a new one");
+        }
+        let present: String = target.value(LOCALE)?;
+        if present != wanted {
+            self.add(
+                Level::Warning,
+                "locale",
+                &format!("the target's database has {present}; a new one would get {wanted}"),
+            );
+        }
+        Ok(present)
+    }
+
+    fn create_scratch(&mut self, server: &mut Server, name: &str, locale: &str) -> Result<()> {
+        let create = format!("CREATE DATABASE {name} TEMPLATE template0");
+        if let Err(error) = server.run(&format!("{create} {locale}")) {
+            self.add(Level::Error, "locale", &format!("{}; create the database yourself", error.message()));
+            server.run(&create)?;
+        }
+        self.findings
+            .extend(server.notices().iter().map(|notice| Finding::new(Level::Warning, "locale", notice.message())));
+        Ok(())
+    }
+
+    /// Tries the schema and the subscription. They are rolled back, because roles belong to all databases.
+    fn schema(&mut self, database: &str) -> Result<()> {
+        let context = self.context;
+        let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;
+        let (mut definitions, warnings) = roles::read(&mut self.source, &mut scratch, &context.source)?;
+        self.findings.extend(warnings);
+        scratch.run("BEGIN")?;
+        let subscribe = format!(
+            "CREATE SUBSCRIPTION {database} CONNECTION {} PUBLICATION {database}
+             WITH (create_slot = false, enabled = false, slot_name = NONE)",
+            escape_literal(&self.options.connection(context)?)
+        );
+        if let Err(error) = schema::attempt(&mut scratch, &subscribe)? {
+            self.add(Level::Error, "route to the source", &format!("{}; see --source-route", error.message()));
+        }
+        match dump::read(&context.source, self.source.version) {
+            Ok(dumped) => {
+                definitions.extend(dumped);
+                self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
+                let names = with_relations("SELECT name FROM relations");
+                self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
+            }
+            Err(error) => self.add(Level::Error, "schema", error.message()),
+        }
+        scratch.run("ROLLBACK")
+    }
+
+    fn tables(&mut self) -> Result<()> {
+        // This also reports a table that was created after the dump.
+        for name in self.plan.left_out.clone() {
+            self.add(Level::Unsupported, &name, "was not created on trial, so its data is not imported");
+        }
+        let mut tables = SourceTable::read(&mut self.source)?;
+        tables.retain(|table| !self.plan.left_out.contains(&table.name));
+        for table in tables {
+            let name = &table.name;
+            let obstacle = match (table.obstacle.as_deref(), table.missing_identity, self.options.unkeyed) {
+                (Some(obstacle), ..) => Some(obstacle),
+                (None, None, _) => None,
+                (None, Some(_), Some(Unkeyed::Copy)) => Some("has no replica identity"),
+                (None, Some(is_default), Some(Unkeyed::Full)) => {
+                    self.plan.identities.insert(name.clone(), is_default);
+                    self.add(
+                        Level::Warning,
+                        name,
+                        "gets REPLICA IDENTITY FULL, so each replicated update or deletion may scan it",
+                    );
+                    None
+                }
+                (None, Some(_), None) => {
+                    let message = "has no replica identity, so its updates would fail once it is published; \
+                                   add a primary key, or choose --unkeyed full or --unkeyed copy";
+                    self.add(Level::Error, name, message);
+                    None
+                }
+            };
+            match obstacle {
+                None => self.estimated_rows += table.estimated_rows,
+                Some(obstacle) if table.is_referenced => {
+                    self.add(
+                        Level::Error,
+                        name,
+                        &format!("{obstacle}, but must be streamed because a foreign key refers to it"),
+                    );
+                }
+                Some(obstacle) => {
+                    let rows = table.estimated_rows;
+                    self.add(
+                        Level::Warning,
+                        name,
+                        &format!("{obstacle}, so it is copied while writes pause (about {rows} rows)"),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! The commands, and the sessions that they share.
+
+pub mod check;
+pub mod remove;
+pub mod start;
+pub mod status;
+pub mod switch;
+pub mod verify;
+
+use alluvium_base::error::Result;
+
+use crate::dump::{self, Definition};
+use crate::server::{Server, Side};
+use crate::state::State;
+use crate::stream::Stream;
+use crate::{Context, failure};
+
+const SOURCE_IDENTITY: &str =
+    "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
+const LARGE_OBJECTS: &str = "SELECT 1 FROM pg_largeobject_metadata LIMIT 1";
+
+/// An import whose lock is held, with a session on each side.
+struct Import<'a> {
+    context: &'a Context,
+    state: &'a mut State,
+    source: Server,
+    target: Server,
+}
+
+impl<'a> Import<'a> {
+    fn connect(context: &'a Context, state: &'a mut State) -> Result<Self> {
+        let source = claim_source(context, state)?;
+        let target = Server::claim(Side::Target, &context.target, &state.name, &context.interrupt)?;
+        Ok(Self { context, state, source, target })
+    }
+
+    /// The stream of the changes of a side.
+    fn stream(&mut self, publisher: Side) -> Stream<'_> {
+        let (from, to) = match publisher {
+            Side::Source => (&mut self.source, &mut self.target),
+            Side::Target => (&mut self.target, &mut self.source),
+        };
+        Stream { context: self.context, name: self.state.stream_name(publisher), from, to }
+    }
+
+    fn dump(&self) -> Result<Vec<Definition>> {
+        dump::read(&self.context.source, self.source.version)
+    }
+
+    fn require_unchanged_schema(&self) -> Result<()> {
+        dump::require_unchanged(&self.state.plan.definitions, &self.dump()?)
+    }
+}
+
+/// Connects to the source, and checks that it is the one of this import.
+fn claim_source(context: &Context, state: &State) -> Result<Server> {
+    let mut source = Server::claim(Side::Source, &context.source, &state.name, &context.interrupt)?;
+    if source.value::<String>(SOURCE_IDENTITY)? != state.plan.source_identity {
+        return Err(failure(format!("{} is not the source of this import", context.source.location())));
+    }
+    Ok(source)
+}

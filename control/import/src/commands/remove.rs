@@ -1,0 +1,98 @@
+//! The end of an import: [`abort`] keeps the source in use, and [`finish`] the target.
+
+use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_identifier;
+
+use super::{Import, claim_source};
+use crate::layout::with_relations;
+use crate::server::{Server, Side};
+use crate::state::{Registry, State};
+use crate::{Context, Step, fence, stream};
+
+/// Removes all that the import has created at the source. The target's database is dropped if the import has created it and it has
+/// never accepted writes.
+pub fn abort(context: &Context) -> Result<()> {
+    let steps = [
+        Step::Schema,
+        Step::Copying,
+        Step::Indexing,
+        Step::Following,
+        Step::CuttingOver,
+        Step::RolledBack,
+        Step::Aborting,
+    ];
+    Registry::open(context)?.locked()?.load()?.run(&steps, |state| {
+        if state.step == Step::CuttingOver {
+            Import::connect(context, state)?.give_up_cutover()?;
+        }
+        let mut source = claim_source(context, state)?;
+        let mut target = claim_target(context, state)?;
+        if let Some(target) = &mut target
+            && fence::closed_by(target)?.is_none()
+            && target.exists(&with_relations("SELECT 1 FROM relations"))?
+        {
+            state.plan.database_options = None;
+        }
+        state.enter(Step::Aborting)?;
+        context.say("removing the import");
+        remove_streams(state, &mut source, target.as_mut())?;
+        if fence::exists(&mut source, &state.name)? {
+            fence::remove(&mut source)?;
+        }
+        let database = escape_identifier(context.target.database());
+        if state.plan.database_options.is_some() {
+            drop(target);
+            state.registry.server.run(&format!("DROP DATABASE IF EXISTS {database} WITH (FORCE)"))?;
+        } else if let Some(target) = &mut target {
+            // After a rollback, a client that has not moved back must not be able to write.
+            if !state.plan.has_way_back && fence::exists(target, &state.name)? {
+                fence::remove(target)?;
+            }
+            context.say(format!("database {database} stays at the target"));
+        }
+        state.delete()
+    })
+}
+
+/// Removes the way back, and all that the import has created at the target. The source keeps refusing writes.
+pub fn finish(context: &Context) -> Result<()> {
+    Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::Finishing], |state| {
+        let (mut source, mut target) = (claim_source(context, state)?, claim_target(context, state)?);
+        state.enter(Step::Finishing)?;
+        context.say("removing the import");
+        remove_streams(state, &mut source, target.as_mut())?;
+        if let Some(target) = &mut target
+            && fence::exists(target, &state.name)?
+        {
+            fence::remove(target)?;
+        }
+        state.delete()
+    })
+}
+
+/// Connects to the target's database, if it exists.
+fn claim_target(context: &Context, state: &mut State) -> Result<Option<Server>> {
+    let exists = state.registry.has_database()?;
+    exists.then(|| Server::claim(Side::Target, &context.target, &state.name, &context.interrupt)).transpose()
+}
+
+/// Drops both streams, and restores the replica identities of the source.
+fn remove_streams(state: &State, source: &mut Server, target: Option<&mut Server>) -> Result<()> {
+    let way_back = state.stream_name(Side::Target);
+    stream::unsubscribe(source, &way_back)?;
+    if let Some(target) = target {
+        stream::unpublish(target, &way_back)?;
+        stream::unsubscribe(target, &state.name)?;
+    }
+    stream::unpublish(source, &state.name)?;
+    if !fence::exists(source, &state.name)? {
+        return Ok(());
+    }
+    for table in source.names(&with_relations("SELECT name FROM relations WHERE relreplident = 'f'"))? {
+        if let Some(&is_default) = state.plan.identities.get(&table) {
+            let identity = if is_default { "DEFAULT" } else { "NOTHING" };
+            source.alter_busy_table(&table, &format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}"))?;
+        }
+    }
+    Ok(())
+}

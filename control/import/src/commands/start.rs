@@ -1,0 +1,181 @@
+//! The steps from the check until the target follows the source.
+
+use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_identifier;
+
+use super::Import;
+use super::check::Check;
+use crate::dump::{self, Definition};
+use crate::layout::{Layout, SourceTable};
+use crate::server::Side;
+use crate::state::Registry;
+use crate::{Context, Finding, Level, Step, failure, fence, roles, schema, transfer};
+
+/// The treatment of tables without a replica identity.
+#[derive(Clone, Copy)]
+pub enum Unkeyed {
+    /// They get the identity FULL, and are streamed.
+    Full,
+    /// They are copied at the cutover.
+    Copy,
+}
+
+/// The options of [`start`].
+pub struct StartOptions {
+    /// The tables that are copied, and the indexes that are built, at a time.
+    pub jobs: u8,
+    /// `None` makes a table without a replica identity an error.
+    pub unkeyed: Option<Unkeyed>,
+    /// Whether objects that the target refuses are left out.
+    pub skips_unsupported: bool,
+    /// Whether the user has repeated the changes of the source's schema at the target.
+    pub accepts_schema: bool,
+    /// The `key=value` pairs in which the target's connection to the source differs from the command's.
+    pub source_route: String,
+}
+
+impl StartOptions {
+    /// Fails if one of the findings prevents the import.
+    pub fn accept(&self, findings: &[Finding]) -> Result<()> {
+        match findings.iter().map(|finding| finding.level).min() {
+            Some(Level::Error) => Err(failure("the check has found errors; nothing was changed")),
+            Some(Level::Unsupported) if !self.skips_unsupported => Err(failure(
+                "the check has found unsupported objects; remove them, or leave them out with --skip-unsupported",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The connection string of the target's subscription.
+    pub(super) fn connection(&self, context: &Context) -> Result<String> {
+        Ok(context.source.routed(&self.source_route)?.for_client()?.reveal())
+    }
+}
+
+/// Begins or resumes an import, and returns once the target has caught up with the source.
+pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
+    let mut registry = Registry::create(context)?.locked()?;
+    if !registry.has_import()? {
+        let check = Check::run(context, options, &mut registry)?;
+        check.findings.iter().for_each(|finding| context.say(finding.to_string()));
+        options.accept(&check.findings)?;
+        registry.insert(context, &check.plan, check.estimated_rows)?;
+    }
+    let steps = [Step::Schema, Step::Copying, Step::Indexing, Step::Following, Step::CuttingOver];
+    registry.load()?.run(&steps, |state| {
+        if state.step == Step::Schema
+            && let Some(locale) = &state.plan.database_options
+            && !state.registry.has_database()?
+        {
+            let database = escape_identifier(context.target.database());
+            state.registry.server.run(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"))?;
+        }
+        Import::connect(context, state)?.advance(options)
+    })
+}
+
+impl Import<'_> {
+    fn advance(&mut self, options: &StartOptions) -> Result<()> {
+        self.give_up_cutover()?;
+        if self.state.step == Step::Schema && !fence::exists(&mut self.target, &self.state.name)? {
+            self.context.say("creating roles and tables");
+            self.prepare_source()?;
+            self.create_tables()?;
+        } else if options.accepts_schema {
+            self.state.plan.definitions = dump::hashes(&self.dump()?);
+            Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
+            self.state.enter(self.state.step)?;
+        } else {
+            self.require_unchanged_schema()?;
+        }
+        if self.state.step == Step::Schema {
+            self.context.say("creating the slot, which waits for the source's open transactions");
+            self.subscribe(options)?;
+            self.state.enter(Step::Copying)?;
+        }
+        if self.state.step == Step::Copying {
+            self.context.say("copying tables");
+            let estimated_rows = self.state.estimated_rows;
+            self.stream(Side::Source).wait_for_copy(estimated_rows)?;
+            self.state.enter(Step::Indexing)?;
+        }
+        fence::add_triggers(&mut self.target)?;
+        if self.state.step == Step::Indexing {
+            self.complete_schema(options.jobs)?;
+            self.state.enter(Step::Following)?;
+        }
+        self.context.say("catching up");
+        self.stream(Side::Source).catch_up().map(drop)
+    }
+
+    fn prepare_source(&mut self) -> Result<()> {
+        if !fence::exists(&mut self.source, &self.state.name)? {
+            fence::create(&mut self.source, &self.state.name)?;
+        }
+        for table in self.state.plan.identities.keys() {
+            self.source.alter_busy_table(table, &format!("ALTER TABLE ONLY {table} REPLICA IDENTITY FULL"))?;
+        }
+        Ok(())
+    }
+
+    /// Creates all that precedes the rows, in one transaction with the target's fence.
+    fn create_tables(&mut self) -> Result<()> {
+        let dumped = self.dump()?;
+        self.state.plan.definitions = dump::hashes(&dumped);
+        self.state.enter(Step::Schema)?;
+        let (globals, _) = roles::read(&mut self.source, &mut self.target, &self.context.source)?;
+        let (target, plan, name) = (&mut self.target, &self.state.plan, &self.state.name);
+        target.run("BEGIN")?;
+        fence::create(target, name)?;
+        for definition in globals.iter().chain(&dumped) {
+            if !plan.late.contains(&definition.label) && !plan.refused.contains(&definition.label) {
+                schema::create(target, definition)?;
+            }
+        }
+        fence::close(target, name)?;
+        target.run("COMMIT")
+    }
+
+    fn subscribe(&mut self, options: &StartOptions) -> Result<()> {
+        let (mut tables, left_out) = (SourceTable::read(&mut self.source)?, &self.state.plan.left_out);
+        tables.retain(|table| {
+            table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
+        });
+        let connection = options.connection(self.context)?;
+        let mut stream = self.stream(Side::Source);
+        stream.publish(&tables.into_iter().map(|table| table.name).collect())?;
+        stream.subscribe(&connection, &format!("copy_jobs = {}", options.jobs))
+    }
+
+    /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.
+    fn complete_schema(&mut self, jobs: u8) -> Result<()> {
+        let (context, mut late) = (self.context, self.dump()?);
+        dump::require_unchanged(&self.state.plan.definitions, &late)?;
+        late.retain(|definition| self.state.plan.late.contains(&definition.label));
+        let layout = Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
+        let mut stream = self.stream(Side::Source);
+
+        context.say("building indexes");
+        stream.hold(None)?;
+        let indexes: Vec<&Definition> = late.iter().filter(|definition| definition.builds_index()).collect();
+        let built = schema::build_indexes(context, stream.to, &indexes, jobs)?;
+        stream.release()?;
+
+        // Each table was copied at another time. Foreign keys hold only once the stream has passed the last of them.
+        context.say("applying the changes that were made during the copy");
+        stream.catch_up()?;
+        stream.drain()?;
+
+        context.say("creating foreign keys and triggers");
+        stream.hold(None)?;
+        for definition in late.iter().filter(|definition| !built.contains(&definition.label)) {
+            schema::create_if_missing(stream.to, definition)?;
+        }
+        stream.release()?;
+
+        context.say("analyzing tables, and computing materialized views");
+        transfer::copy_sequences(&mut stream, &layout)?;
+        stream.to.run("ANALYZE")?;
+        schema::refresh_views(stream.from, stream.to)
+    }
+}

@@ -1,0 +1,126 @@
+//! The status of an import. It takes no lock, and works while the source is down.
+
+use alluvium_base::error::Result;
+use serde::Serialize;
+
+use crate::layout::Layout;
+use crate::server::{Server, Side};
+use crate::state::{Registry, State};
+use crate::stream::{self, ERROR_TEXT, Stream};
+use crate::{Address, Context, STATE_DATABASE, Step, fence};
+
+/// The answer of [`status`]. A value is missing if it has no meaning in the step, or cannot be read.
+#[derive(Default, Serialize)]
+pub struct Status {
+    /// The name of the [`Step`].
+    pub step: String,
+    /// The source's `host:port/database`.
+    pub source: String,
+    /// The sides that accept writes.
+    pub writable: Vec<String>,
+    /// The state of the subscription that is in use.
+    pub subscription: Option<String>,
+    /// The tables of the initial copy.
+    pub tables: Option<u64>,
+    /// Those of them that are complete.
+    pub copied_tables: Option<u64>,
+    /// The rows that have been copied.
+    pub copied_rows: Option<u64>,
+    /// The source's estimate of all rows.
+    pub estimated_rows: u64,
+    /// The log that the subscriber has yet to confirm.
+    pub lag_bytes: Option<u64>,
+    /// The log that the source keeps for the import.
+    pub retained_bytes: Option<u64>,
+    /// The tables that will be copied while writes pause.
+    pub unstreamed: Vec<String>,
+    /// The time of the last verification, if it found no difference.
+    pub verified_at: Option<String>,
+    /// Everything that needs attention.
+    pub problems: Vec<String>,
+}
+
+/// Reads the status from both sides.
+pub fn status(context: &Context) -> Result<Status> {
+    let mut state = Registry::open(context)?.load()?;
+    let query =
+        state.registry.select("source, date_trunc('second', verified_at), 'the last command failed: ' || error");
+    let row = state.registry.server.row(&query)?;
+    let mut status = Status {
+        step: state.step.to_string(),
+        source: row.parse(0)?,
+        estimated_rows: state.estimated_rows,
+        verified_at: row.optional(1)?.map(str::to_owned),
+        problems: row.optional(2)?.map(str::to_owned).into_iter().collect(),
+        ..Status::default()
+    };
+    if let Err(error) = status.observe(context, &state) {
+        status.problems.push(error.message().to_owned());
+    }
+    Ok(status)
+}
+
+impl Status {
+    fn observe(&mut self, context: &Context, state: &State) -> Result<()> {
+        // A cutover leaves sessions of this name alone.
+        let connect = |side, address: &Address| {
+            Server::connect(side, &address.with("application_name", STATE_DATABASE), &context.interrupt)
+        };
+        let mut target = connect(Side::Target, &context.target)?;
+        self.observe_fence(&mut target, state.step)?;
+        self.observe_subscription(&mut target, &state.name)?;
+        let mut source = connect(Side::Source, &context.source)?;
+        self.observe_fence(&mut source, state.step)?;
+        let (from, to) = match state.step {
+            Step::Copying | Step::Indexing | Step::Following => (&mut source, &mut target),
+            Step::CutOver if state.plan.has_way_back => (&mut target, &mut source),
+            _ => return Ok(()),
+        };
+        let name = state.stream_name(from.side);
+        let lag = stream::slot_lag(from, &name)?;
+        (self.lag_bytes, self.retained_bytes) = lag.unzip();
+        if lag.is_none() {
+            self.problems.push(format!("slot {name} is missing or lost"));
+        }
+        if to.side == Side::Source {
+            let runs =
+                to.exists(&format!("SELECT 1 FROM pg_stat_subscription WHERE subname = '{name}' AND pid IS NOT NULL"))?;
+            (self.subscription, self.retained_bytes) =
+                (Some(if runs { "streaming" } else { "failed" }.to_owned()), None);
+            self.problems.extend((!runs).then(|| "the way back is not running; see the log of the source".to_owned()));
+        }
+        let layout = Layout::shared(from, to, &state.plan.left_out)?;
+        let streamed = Stream { context, name, from, to }.tables()?;
+        self.unstreamed =
+            layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
+        Ok(())
+    }
+
+    fn observe_fence(&mut self, server: &mut Server, step: Step) -> Result<()> {
+        let side = server.side;
+        if fence::closed_by(server)?.is_none() {
+            self.writable.push(side.to_string());
+            if self.writable.len() > 1 && ![Step::Schema, Step::Aborting].contains(&step) {
+                self.problems.push("both sides accept writes".to_owned());
+            }
+        } else if [Step::CutOver, Step::RolledBack].contains(&step) {
+            let gaps = fence::gaps(server)?;
+            self.problems
+                .extend(gaps.iter().map(|table| format!("{table} at the {side} is not protected from late writes")));
+        }
+        Ok(())
+    }
+
+    fn observe_subscription(&mut self, target: &mut Server, name: &str) -> Result<()> {
+        let query = format!(
+            "SELECT state, {ERROR_TEXT}, nullif(missing_rows, 0) || ' changes have not found their row; run `verify`'
+             FROM alluvium_subscriptions WHERE subname = '{name}'"
+        );
+        if let Some(row) = target.rows(&query)?.pop() {
+            self.subscription = Some(row.parse(0)?);
+            self.problems.extend(row.0.into_iter().skip(1).flatten());
+            [self.copied_tables, self.tables, self.copied_rows, _] = stream::copy_progress(target, name)?.map(Some);
+        }
+        Ok(())
+    }
+}

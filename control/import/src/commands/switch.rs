@@ -1,0 +1,317 @@
+//! The cutover and the rollback, which move the writes from the *old* side to the *new* one.
+//!
+//! ```text
+//! prepare ─▶ close the old fence ─▶ wait for its writers ─▶ drain the stream ─▶ copy the rest ─▶ open the new fence ─▶ clean up
+//!            └──────────────────────────────────── writes pause ──────────────────────────────────────────────────┘
+//! ```
+//!
+//! The opening of the new fence is the point of no return. Until it is attempted, a failure reopens the old side, which needs no answer
+//! from the new one. After a kill or an unknown outcome, the next command looks at the new fence to learn which way to go.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError};
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::password::scram_sha_256;
+
+use super::{Import, LARGE_OBJECTS};
+use crate::layout::Layout;
+use crate::server::{Server, Side};
+use crate::state::Registry;
+use crate::{Context, Step, failure, fence, now, stream, transfer};
+
+/// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
+const SMALL_LAG: Duration = Duration::from_millis(200);
+const MAX_ROUNDS: usize = 10;
+
+/// Settings that keep a statement with a password out of PostgreSQL's log and statistics.
+const UNLOGGED: [&str; 6] = [
+    "log_statement = none",
+    "log_min_error_statement = panic",
+    "log_min_duration_statement = -1",
+    "log_min_duration_sample = -1",
+    "log_transaction_sample_rate = 0",
+    "pg_stat_statements.track = none",
+];
+
+/// The options of [`cut_over`] and [`roll_back`].
+pub struct SwitchOptions {
+    /// The pause of writes after which the attempt is given up.
+    pub timeout: Duration,
+    /// A shell command to run as soon as the new side accepts writes.
+    pub then: Option<String>,
+}
+
+/// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
+///
+/// With `way_back`, the source then follows the target. It has the `key=value` pairs in which the source's connection to the target
+/// differs from the command's.
+pub fn cut_over(context: &Context, options: &SwitchOptions, way_back: Option<&str>) -> Result<Option<Duration>> {
+    Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CuttingOver, Step::CutOver], |state| {
+        let mut import = Import::connect(context, state)?;
+        let pause = import.switch(Side::Source, options, way_back)?;
+        if import.state.plan.has_way_back {
+            context.say("waiting for the source to follow the target");
+            import.stream(Side::Target).catch_up()?;
+        } else if way_back.is_some() {
+            return Err(failure("the cutover has already taken place, without a way back"));
+        }
+        Ok(pause)
+    })
+}
+
+/// Moves the writes back to the source. Returns their pause, unless an earlier command has moved them.
+pub fn roll_back(context: &Context, options: &SwitchOptions) -> Result<Option<Duration>> {
+    Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::RollingBack, Step::RolledBack], |state| {
+        if !state.plan.has_way_back {
+            return Err(failure(
+                "the cutover was made without --keep-source-current, so the source lacks later writes",
+            ));
+        }
+        Import::connect(context, state)?.switch(Side::Target, options, None)
+    })
+}
+
+/// The steps before, during and after a switch away from a side.
+fn steps(old: Side) -> [Step; 3] {
+    match old {
+        Side::Source => [Step::Following, Step::CuttingOver, Step::CutOver],
+        Side::Target => [Step::CutOver, Step::RollingBack, Step::RolledBack],
+    }
+}
+
+/// The relations of the old side before the pause.
+struct Prepared {
+    layout: Layout,
+    streamed: BTreeSet<String>,
+}
+
+impl Import<'_> {
+    fn switch(&mut self, old: Side, options: &SwitchOptions, way_back: Option<&str>) -> Result<Option<Duration>> {
+        let ([before, during, after], mut pause) = (steps(old), None);
+        self.undo_interrupted(old)?;
+        if self.state.step == before {
+            let new = self.stream(old).to;
+            if fence::closed_by(new)?.is_none() {
+                return Err(failure(format!(
+                    "the {} has been opened for writes, so the two sides may differ",
+                    new.side
+                )));
+            }
+            self.state.plan.has_way_back = old == Side::Target || way_back.is_some();
+            let token = self.target.random_text()?;
+            self.state.enter(during)?;
+            let paused_at = self.prepare(old, way_back, options.timeout).and_then(|prepared| {
+                self.context.say(format!("pausing writes at the {old}"));
+                let begun = now();
+                (self.source.deadline, self.target.deadline) =
+                    (Some(begun + options.timeout), Some(begun + options.timeout));
+                self.hand_over(old, &prepared, &token).map(|()| begun)
+            });
+            (self.source.deadline, self.target.deadline) = (None, None);
+            let paused_at = paused_at.map_err(|error| self.undo_failed(old, &token, &error))?;
+            fence::open(self.stream(old).to).map_err(|error| {
+                failure(format!("{}\nWrites may still be paused: repeat the command.", error.message()))
+            })?;
+            pause = Some(now() - paused_at);
+        }
+        if self.state.step == during {
+            self.complete(old, options)?;
+            // The target now has rows of its own.
+            self.state.plan.database_options = None;
+            self.state.enter(after)?;
+        }
+        Ok(pause)
+    }
+
+    /// Does all that is possible while the application is still writing.
+    fn prepare(&mut self, old: Side, way_back: Option<&str>, timeout: Duration) -> Result<Prepared> {
+        let (context, left_out) = (self.context, self.state.plan.left_out.clone());
+        context.say("comparing the schemas");
+        if old == Side::Source {
+            self.require_unchanged_schema()?;
+        }
+        self.require_no_other_data(old)?;
+        let mut stream = self.stream(old);
+        // A copy of the server has the same identity, but not the slot.
+        if stream::slot_lag(stream.from, &stream.name)?.is_none() {
+            return Err(failure(format!("slot {} at the {old} is missing or lost", stream.name)));
+        }
+        let (layout, streamed) = (Layout::shared(stream.from, stream.to, &left_out)?, stream.tables()?);
+        if self.state.plan.has_way_back {
+            transfer::require_replica_role(&self.source, &layout, &streamed)?;
+        }
+        if let Some(route) = way_back {
+            context.say("preparing the way back");
+            self.prepare_way_back(route, &streamed)?;
+        }
+        context.say(format!("preparing the {old}, and catching up"));
+        let mut stream = self.stream(old);
+        fence::add_triggers(stream.from)?;
+        transfer::copy_sequences(&mut stream, &layout)?;
+        let mut lag = Duration::MAX;
+        for _ in 0..MAX_ROUNDS {
+            lag = stream.catch_up()?;
+            if lag < SMALL_LAG {
+                break;
+            }
+        }
+        if lag > timeout {
+            return Err(failure(format!(
+                "the {} stays {lag:.1?} behind, which is more than --timeout",
+                stream.to.side
+            )));
+        }
+        Ok(Prepared { layout, streamed })
+    }
+
+    /// Fails if the old side has data that is not moved, or a writer that the fence does not stop.
+    fn require_no_other_data(&mut self, old: Side) -> Result<()> {
+        if old == Side::Source && !self.state.plan.skips_large_objects && self.source.exists(LARGE_OBJECTS)? {
+            return Err(failure("the source now has large objects, which would be lost"));
+        }
+        let subscriptions = self.stream(old).from.names(
+            "SELECT subname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled AND datname = current_database()",
+        )?;
+        subscriptions
+            .first()
+            .map_or(Ok(()), |name| Err(failure(format!("subscription {name} writes to the {old}; disable it"))))
+    }
+
+    /// Creates the way back, disabled and without its slot. The source gets a role of its own, and never the superuser's password.
+    fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
+        let context = self.context;
+        let mut stream = self.stream(Side::Target);
+        let (role, password) = (stream.name.clone(), stream.from.random_text()?);
+        stream.from.run(&format!(
+            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD {}; GRANT CONNECT ON DATABASE {} TO {role}",
+            escape_literal(&scram_sha_256(password.as_bytes())),
+            escape_identifier(context.target.database())
+        ))?;
+        stream.publish(tables)?;
+        for setting in UNLOGGED {
+            stream.to.run_if_permitted(&format!("SET {setting}"))?;
+        }
+        let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
+        // From version 16 on, rows are applied as the owner of their table, which fails if policies apply to that role.
+        if stream.to.version >= 16
+            && stream.to.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?
+        {
+            options += ", run_as_owner = true";
+        }
+        let address =
+            context.target.with("user", &role).with("password", &password).with("sslcert", "").with("sslkey", "");
+        stream.subscribe(&address.routed(route)?.for_libpq(), &options)
+    }
+
+    /// Stops the writes of the old side, and gives the new one all that it lacks.
+    fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str) -> Result<()> {
+        let left_out = self.state.plan.left_out.clone();
+        let mut stream = self.stream(old);
+        fence::close(stream.from, token)?;
+        fence::wait_for_writers(stream.from)?;
+        // A table that was created since the preparation has no trigger.
+        if !fence::gaps(stream.from)?.is_empty() || Layout::read(stream.from, &left_out)? != prepared.layout {
+            return Err(failure(format!("the schema of the {old} has just changed")));
+        }
+        stream.drain()?;
+        transfer::copy_tables(&mut stream, &prepared.layout, &prepared.streamed)?;
+        transfer::copy_sequences(&mut stream, &prepared.layout)?;
+        self.require_no_other_data(old)?;
+        // The slot begins after the last change that came from the source, so none is sent back.
+        if old == Side::Source && self.state.plan.has_way_back {
+            let slot = self.state.stream_name(Side::Target);
+            self.target.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
+        }
+        Ok(())
+    }
+
+    /// The work after the point of no return.
+    fn complete(&mut self, old: Side, options: &SwitchOptions) -> Result<()> {
+        let (context, way_back) = (self.context, self.state.stream_name(Side::Target));
+        let starts_way_back = old == Side::Source && self.state.plan.has_way_back;
+        let mut stream = self.stream(old);
+        fence::end_sessions(stream.to)?;
+        context.say(format!("the {} accepts writes", stream.to.side));
+        if let Some(command) = &options.then {
+            let failed = |reason: String| failure(format!("the writes have moved, but --then has failed: {reason}"));
+            let status = Command::new("sh").arg("-c").arg(command).stdout(std::io::stderr()).status();
+            let status = status.map_err(|error| failed(error.to_string()))?;
+            if !status.success() {
+                return Err(failed(status.to_string()));
+            }
+        }
+        // Clients have reconnected to the old side during the pause.
+        fence::end_sessions(stream.from)?;
+        if fence::closed_by(stream.from)?.is_none() {
+            return Err(failure(format!("the {old} has been opened for writes too, so the two sides may differ")));
+        }
+        // The two streams never run together, or changes would circle.
+        stream.remove()?;
+        if starts_way_back {
+            stream.from.run(&format!("ALTER SUBSCRIPTION {way_back} ENABLE"))?;
+        }
+        fence::drop_triggers(stream.to)
+    }
+
+    /// Returns to the step before a switch that has not reached its point of no return.
+    fn undo_interrupted(&mut self, old: Side) -> Result<()> {
+        let [before, during, _] = steps(old);
+        if self.state.step != during || fence::closed_by(self.stream(old).to)?.is_none() {
+            return Ok(());
+        }
+        fence::reopen(self.stream(old).from)?;
+        if old == Side::Source {
+            self.stream(Side::Target).remove()?;
+            self.state.plan.has_way_back = false;
+        }
+        self.state.enter(before)
+    }
+
+    /// Undoes an interrupted cutover, or fails if it is too late for that.
+    pub(super) fn give_up_cutover(&mut self) -> Result<()> {
+        self.undo_interrupted(Side::Source)?;
+        if self.state.step == Step::CuttingOver {
+            return Err(failure("the target already accepts writes: repeat `cutover`"));
+        }
+        Ok(())
+    }
+
+    /// Undoes this command's switch after an error, and returns the error to report. It needs new sessions and a new interrupt.
+    fn undo_failed(&mut self, old: Side, token: &str, error: &SqlError) -> SqlError {
+        let (context, name) = (self.context, self.state.name.clone());
+        let claim = |side: Side| {
+            Server::claim(
+                side,
+                if side == Side::Source { &context.source } else { &context.target },
+                &name,
+                &Arc::default(),
+            )
+        };
+        let reopened = claim(old).and_then(|mut server| match fence::closed_by(&mut server)? {
+            // This command has lost its lock, and the other one may have opened the new side.
+            Some(other) if other != token => Err(failure("another command has taken over")),
+            _ => fence::reopen(&mut server),
+        });
+        if let Err(second) = reopened {
+            return failure(format!(
+                "{}\nWrites may still be paused ({}): repeat the command.",
+                error.message(),
+                second.message()
+            ));
+        }
+        context.say(format!("giving up; the {old} keeps the writes"));
+        // The update proves that the lock is still held.
+        let cleaned = self.state.update("error = NULL").and_then(|()| {
+            (self.source, self.target) = (claim(Side::Source)?, claim(Side::Target)?);
+            self.undo_interrupted(old)
+        });
+        if let Err(second) = cleaned {
+            context.say(format!("the next command will clean up: {}", second.message()));
+        }
+        error.clone()
+    }
+}

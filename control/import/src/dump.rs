@@ -1,0 +1,155 @@
+//! The source's definitions, as `pg_dump` prints them.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use alluvium_base::error::Result;
+use sha2::{Digest, Sha256};
+
+use crate::{Address, failure, fence};
+
+/// The statements that define one object.
+#[derive(Default)]
+pub(crate) struct Definition {
+    /// The type of object in the words of `pg_dump`; empty if it is not from there.
+    pub kind: String,
+    /// Its type and name. No other definition of a dump has the same.
+    pub label: String,
+    pub sql: String,
+}
+
+impl Definition {
+    pub fn builds_index(&self) -> bool {
+        ["INDEX", "CONSTRAINT"].contains(&self.kind.as_str())
+    }
+
+    /// Whether it would slow the copy down, or refuse rows that the source has.
+    pub fn follows_copy(&self) -> bool {
+        let kinds = ["INDEX ATTACH", "CHECK CONSTRAINT", "FK CONSTRAINT", "TRIGGER", "EVENT TRIGGER"];
+        // Adding a primary key rewrites the table, and changes find their rows by the replica identity.
+        let is_key = self.sql.contains(" PRIMARY KEY (") || self.sql.contains(" REPLICA IDENTITY USING INDEX ");
+        kinds.contains(&self.kind.as_str()) || (self.builds_index() && !is_key)
+    }
+}
+
+/// Runs `pg_dump` for a source of a major version. The objects of the import itself are left out.
+pub(crate) fn read(source: &Address, version: u32) -> Result<Vec<Definition>> {
+    let options = format!("{} -c standard_conforming_strings=on", source.get("options").unwrap_or_default());
+    let mut command = Command::new("pg_dump");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+        command.env_remove(name);
+    }
+    command
+        .args(["--schema-only", "--no-tablespaces", "--no-publications", "--no-subscriptions", "--no-password"])
+        .args(["--encoding=UTF8", "--lock-wait-timeout=60000", "--exclude-schema=alluvium_import", "--dbname"])
+        .arg(source.with("password", "").with("options", &options).for_libpq())
+        .env("PGPASSWORD", source.get("password").unwrap_or_default());
+    let failed =
+        |reason: &str| failure(format!("cannot run pg_dump, of version {version} or later, from PATH: {reason}"));
+    let output = command.output().map_err(|error| failed(&error.to_string()))?;
+    if !output.status.success() {
+        return Err(failed(String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    let mut definitions =
+        str::from_utf8(&output.stdout).ok().and_then(split).ok_or_else(|| failed("unexpected output"))?;
+    let own = format!(" {}", fence::TRIGGER);
+    definitions.retain(|definition| !(definition.kind == "TRIGGER" && definition.label.ends_with(&own)));
+    Ok(definitions)
+}
+
+/// Divides a script at the comments that introduce its objects.
+fn split(mut script: &str) -> Option<Vec<Definition>> {
+    let (mut definitions, mut counts) = (Vec::<Definition>::new(), BTreeMap::<String, usize>::new());
+    while !script.is_empty() {
+        let is_skipped = ["--", "\\", "\n", "SET default_table"].iter().any(|start| script.starts_with(start));
+        let length = if is_skipped { script.find('\n')? + 1 } else { line_length(script)? };
+        let (line, rest) = script.split_at(length);
+        script = rest;
+        if let Some(header) = line.strip_prefix("-- Name: ") {
+            let (name, header) = header.rsplit_once("; Type: ")?;
+            let (kind, header) = header.split_once("; Schema: ")?;
+            let mut label = match header.split_once("; Owner: ")?.0 {
+                "-" => format!("{kind} {name}"),
+                schema => format!("{kind} {schema}.{name}"),
+            };
+            let count = counts.entry(label.clone()).or_default();
+            *count += 1;
+            if *count > 1 {
+                label = format!("({count}) {label}");
+            }
+            definitions.push(Definition { kind: kind.to_owned(), label, sql: String::new() });
+        } else if !is_skipped && let Some(definition) = definitions.last_mut() {
+            definition.sql += line;
+        }
+    }
+    Some(definitions)
+}
+
+/// The length up to the first line break outside quotes. Text inside a function's body must never be run as a statement.
+fn line_length(script: &str) -> Option<usize> {
+    let mut end = 0;
+    loop {
+        end += script[end..].find(['\n', '\'', '"', '$'])?;
+        let rest = &script[end..];
+        let tag = rest[1..].find(|character: char| !character.is_ascii_alphabetic() && character != '_').unwrap_or(0);
+        let quote = match rest.as_bytes()[0] {
+            b'\n' => return Some(end + 1),
+            b'$' if rest[1 + tag..].starts_with('$') => &rest[..tag + 2],
+            // A parameter, such as $1.
+            b'$' => {
+                end += 1;
+                continue;
+            }
+            _ => &rest[..1],
+        };
+        end += 2 * quote.len() + rest[quote.len()..].find(quote)?;
+    }
+}
+
+/// A short hash of a text.
+pub(crate) fn hash(text: &str) -> String {
+    let digest = Sha256::digest(text.as_bytes());
+    format!("{:016x}", digest.iter().take(8).fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte)))
+}
+
+/// The hash of each definition, by label.
+pub(crate) fn hashes(definitions: &[Definition]) -> BTreeMap<String, String> {
+    definitions.iter().map(|definition| (definition.label.clone(), hash(&definition.sql))).collect()
+}
+
+/// Fails with the objects that differ from their earlier [`hashes`].
+pub(crate) fn require_unchanged(before: &BTreeMap<String, String>, definitions: &[Definition]) -> Result<()> {
+    let after = hashes(definitions);
+    let dropped = before.keys().filter(|label| !after.contains_key(*label)).map(|label| format!("dropped: {label}"));
+    let others = after.iter().filter_map(|(label, hash)| match before.get(label) {
+        None => Some(format!("created: {label}")),
+        Some(old) => (old != hash).then(|| format!("changed: {label}")),
+    });
+    let changes: Vec<String> = dropped.chain(others).collect();
+    if changes.is_empty() {
+        return Ok(());
+    }
+    Err(failure(format!(
+        "the schema of the source has changed:\n  {}\nMake the same changes at the target, and run `import --accept-schema`.",
+        changes.join("\n  ")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_is_divided_only_outside_quotes() {
+        let header = "-- Name: it's; Type: FUNCTION; Schema: s; Owner: o\n";
+        for quote in ["'", "\"", "$$", "$_X$"] {
+            let quoted = header.replace('\'', "");
+            let sql = format!("SELECT $1, 'é''', {quote}$_$\n\n{quoted}\\x{quote};\n");
+            let script = format!("SET a = 1;\n{header}--\n{sql}SET default_tablespace = '';\n{header}\\unrestrict k\n");
+            let found = split(&script).unwrap();
+            let found: Vec<_> = found.iter().map(|found| (found.label.as_str(), found.sql.as_str())).collect();
+            assert_eq!(found, [("FUNCTION s.it's", sql.as_str()), ("(2) FUNCTION s.it's", "")]);
+            assert!(split(&format!("{header}SELECT {quote}\n")).is_none());
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The fence, which makes one side refuse writes.
+//!
+//! `default_transaction_read_only` is not enough: roles and sessions override it, and some drivers begin every transaction with READ
+//! WRITE. So each table gets a statement trigger, and all of them call one function. Replacing that function closes or opens the fence
+//! in one commit, without a lock on any table. Subscriptions fire statement triggers only for TRUNCATE and the initial copy.
+//! The default is set as well: it stops DDL and `nextval`, and clients with a list of hosts choose by it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use alluvium_base::error::Result;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
+use crate::layout::with_relations;
+use crate::now;
+use crate::server::Server;
+
+/// The name of the trigger on each table.
+pub(crate) const TRIGGER: &str = "alluvium_fence";
+const FUNCTION: &str = "alluvium_import.fence()";
+/// The time that writers get to commit before their sessions are ended.
+const GRACE: Duration = Duration::from_millis(100);
+
+const REFUSAL: &str = "
+    IF pg_catalog.current_setting('alluvium_import.bypass', true) IS DISTINCT FROM 'on'
+        AND (TG_OP <> 'TRUNCATE' OR pg_catalog.current_setting('session_replication_role') <> 'replica') THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'this database was made read-only by alluvium ctl import';
+    END IF;";
+
+fn define(body: &str, comment: &str) -> String {
+    format!(
+        "CREATE OR REPLACE FUNCTION {FUNCTION} RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {body} RETURN NULL; END$$;
+         COMMENT ON FUNCTION {FUNCTION} IS {comment}"
+    )
+}
+
+/// Creates the schema of the import `name`, with an open fence. A database has room for one.
+pub(crate) fn create(server: &mut Server, name: &str) -> Result<()> {
+    let function = define("", "NULL");
+    server.run(&format!("CREATE SCHEMA alluvium_import; COMMENT ON SCHEMA alluvium_import IS '{name}'; {function}"))
+}
+
+/// Whether [`create`] has committed for this import.
+pub(crate) fn exists(server: &mut Server, name: &str) -> Result<bool> {
+    server.exists(&format!(
+        "SELECT 1 WHERE obj_description(to_regnamespace('alluvium_import'), 'pg_namespace') = '{name}'"
+    ))
+}
+
+/// The tables whose trigger is missing or disabled.
+pub(crate) fn gaps(server: &mut Server) -> Result<BTreeSet<String>> {
+    server.names(&with_relations(&format!(
+        "SELECT name FROM relations
+         WHERE relkind <> 'S' AND oid NOT IN (SELECT tgrelid FROM pg_trigger WHERE tgname = '{TRIGGER}' AND tgenabled = 'A')"
+    )))
+}
+
+/// Gives every table its trigger. Each gets a transaction of its own, which cannot deadlock with the application.
+pub(crate) fn add_triggers(server: &mut Server) -> Result<()> {
+    for table in gaps(server)? {
+        let ddl = format!(
+            "CREATE OR REPLACE TRIGGER {TRIGGER} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {table} EXECUTE FUNCTION {FUNCTION};
+             ALTER TABLE ONLY {table} ENABLE ALWAYS TRIGGER {TRIGGER}"
+        );
+        server.alter_busy_table(&table, &ddl)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn drop_triggers(server: &mut Server) -> Result<()> {
+    for table in server.names(&format!("SELECT tgrelid::regclass FROM pg_trigger WHERE tgname = '{TRIGGER}'"))? {
+        server.alter_busy_table(&table, &format!("DROP TRIGGER {TRIGGER} ON {table}"))?;
+    }
+    Ok(())
+}
+
+/// Opens the fence, and drops it with its schema.
+pub(crate) fn remove(server: &mut Server) -> Result<()> {
+    reopen(server)?;
+    drop_triggers(server)?;
+    server.run("DROP SCHEMA alluvium_import CASCADE")
+}
+
+/// The token with which the fence was closed; `None` if it is open or gone.
+pub(crate) fn closed_by(server: &mut Server) -> Result<Option<String>> {
+    let row = server.row(&format!("SELECT obj_description(to_regprocedure('{FUNCTION}'), 'pg_proc')"))?;
+    Ok(row.optional(0)?.map(str::to_owned))
+}
+
+/// Refuses the writes of all statements that have yet to lock their table.
+pub(crate) fn close(server: &mut Server, token: &str) -> Result<()> {
+    let (function, database) = (define(REFUSAL, &escape_literal(token)), escape_identifier(server.database()));
+    server.run(&format!("{function}; ALTER DATABASE {database} SET default_transaction_read_only = on"))
+}
+
+/// Accepts writes. The present sessions keep their read-only default until [`end_sessions`].
+pub(crate) fn open(server: &mut Server) -> Result<()> {
+    let (function, database) = (define("", "NULL"), escape_identifier(server.database()));
+    server.run(&format!("{function}; ALTER DATABASE {database} RESET default_transaction_read_only"))
+}
+
+/// Opens the fence for all sessions, if it is closed.
+pub(crate) fn reopen(server: &mut Server) -> Result<()> {
+    if closed_by(server)?.is_some() {
+        open(server)?;
+        end_sessions(server)?;
+    }
+    Ok(())
+}
+
+/// Ends the application's sessions, as far as our role may. Those of replication stay.
+pub(crate) fn end_sessions(server: &mut Server) -> Result<()> {
+    server.run(
+        "DO $$DECLARE process int; BEGIN
+             FOR process IN SELECT pid FROM pg_stat_activity
+                 WHERE datname = current_database() AND pid <> pg_backend_pid() AND usename IS NOT NULL
+                     AND coalesce(backend_type, 'client backend') = 'client backend' AND application_name !~ 'alluvium_import'
+                     AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)
+             LOOP
+                 BEGIN PERFORM pg_terminate_backend(process); EXCEPTION WHEN insufficient_privilege THEN NULL; END;
+             END LOOP;
+         END$$",
+    )
+}
+
+/// Waits for the end of every transaction that passed the fence before it was closed. Each holds a lock on its table.
+pub(crate) fn wait_for_writers(server: &mut Server) -> Result<()> {
+    let holders = with_relations(
+        "SELECT virtualtransaction FROM pg_locks
+         WHERE mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND relation IN (SELECT oid FROM relations)
+             AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
+    );
+    let (mut writers, begun) = (server.names(&holders)?, now());
+    let mut have_ended = |server: &mut Server| -> Result<bool> {
+        if !writers.is_empty() {
+            writers = &writers & &server.names(&holders)?;
+        }
+        Ok(writers.is_empty())
+    };
+    server.wait_until("writers", |server| Ok(have_ended(server)? || now() - begun > GRACE))?;
+    end_sessions(server)?;
+    server.wait_until("writers that are prepared, or that this role cannot terminate", have_ended)?;
+    // A writer may have been prepared since it was listed, and then has another number.
+    let prepared = "SELECT 1 FROM pg_prepared_xacts WHERE database = current_database()";
+    server.wait_until("prepared transactions", |server| Ok(!server.exists(prepared)?))
+}

@@ -1,0 +1,114 @@
+//! The tables and sequences of a side, from its catalogs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use alluvium_base::error::Result;
+use alluvium_replication::client::Row;
+use postgres_protocol::escape::escape_identifier;
+
+use crate::failure;
+use crate::server::Server;
+
+/// A query that can read `relations`, the tables and sequences of the application.
+pub(crate) fn with_relations(query: &str) -> String {
+    format!("WITH relations AS ({}) {query}", include_str!("sql/relations.sql"))
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) struct Column {
+    type_name: String,
+    pub is_generated: bool,
+    /// Whether it is in the primary key.
+    pub is_key: bool,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) struct Relation {
+    /// Its `relkind`.
+    kind: char,
+    /// The columns by their quoted names. Their order in the table may differ between the sides.
+    columns: BTreeMap<String, Column>,
+}
+
+impl Relation {
+    /// Some of its columns, as a list in SQL.
+    pub fn list(&self, includes: impl Fn(&Column) -> bool) -> String {
+        let chosen = self.columns.iter().filter(|(_, column)| includes(column));
+        chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The relations by their quoted names.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Layout(BTreeMap<String, Relation>);
+
+impl Layout {
+    pub fn read(server: &mut Server, left_out: &BTreeSet<String>) -> Result<Self> {
+        let query = with_relations(
+            "SELECT r.name, r.relkind, a.attname, format_type(a.atttypid, a.atttypmod), a.attgenerated <> '', a.attnum = ANY (i.indkey)
+             FROM relations r
+             LEFT JOIN pg_attribute a ON a.attrelid = r.oid AND a.attnum > 0 AND NOT a.attisdropped AND r.relkind <> 'S'
+             LEFT JOIN pg_index i ON i.indrelid = r.oid AND i.indisprimary",
+        );
+        let mut relations = BTreeMap::<String, Relation>::new();
+        for row in server.rows(&query)? {
+            let relation =
+                relations.entry(row.parse(0)?).or_insert(Relation { kind: row.parse(1)?, columns: BTreeMap::new() });
+            if let Some(name) = row.optional(2)? {
+                let (is_generated, is_key) = (row.text(4)? == "t", row.optional(5)? == Some("t"));
+                relation
+                    .columns
+                    .insert(escape_identifier(name), Column { type_name: row.parse(3)?, is_generated, is_key });
+            }
+        }
+        relations.retain(|name, _| !left_out.contains(name));
+        Ok(Self(relations))
+    }
+
+    /// The layout of `from`, after a check that `to` has each of its relations in the same form.
+    pub fn shared(from: &mut Server, to: &mut Server, left_out: &BTreeSet<String>) -> Result<Self> {
+        let (layout, other) = (Self::read(from, left_out)?, Self::read(to, left_out)?);
+        let unequal = layout.0.iter().filter(|(name, relation)| other.0.get(*name) != Some(*relation));
+        let names = unequal.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+        if names.is_empty() {
+            return Ok(layout);
+        }
+        Err(failure(format!("these are missing at the {}, or have other columns or keys there: {names}", to.side)))
+    }
+
+    /// The tables that hold rows, which partitioned ones do not.
+    pub fn tables(&self) -> impl Iterator<Item = (&String, &Relation)> {
+        self.0.iter().filter(|(_, relation)| relation.kind == 'r')
+    }
+
+    pub fn sequences(&self) -> Vec<&str> {
+        self.0.iter().filter(|(_, relation)| relation.kind == 'S').map(|(name, _)| name.as_str()).collect()
+    }
+}
+
+/// The properties of a table of the source that decide how its rows can be moved.
+pub(crate) struct SourceTable {
+    pub name: String,
+    /// The reason why its changes cannot be streamed under any replica identity that we could give it.
+    pub obstacle: Option<String>,
+    /// Set if it has no replica identity: whether its setting is DEFAULT.
+    pub missing_identity: Option<bool>,
+    /// Whether a foreign key of a logged table refers to it.
+    pub is_referenced: bool,
+    pub estimated_rows: u64,
+}
+
+impl SourceTable {
+    pub fn read(source: &mut Server) -> Result<Vec<Self>> {
+        let table = |row: &Row| {
+            Ok(Self {
+                name: row.parse(0)?,
+                obstacle: row.optional(1)?.map(str::to_owned),
+                missing_identity: row.optional(2)?.map(|setting| setting == "DEFAULT"),
+                is_referenced: row.text(3)? == "t",
+                estimated_rows: row.parse(4)?,
+            })
+        };
+        source.rows(&with_relations(include_str!("sql/tables.sql")))?.iter().map(table).collect()
+    }
+}

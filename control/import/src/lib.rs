@@ -1,0 +1,72 @@
+//! `alluvium ctl import`: moves a running PostgreSQL database, the *source*, into Alluvium, the *target*, and back.
+//!
+//! It is a client of both servers. A subscription moves the rows, so they keep flowing while no command runs.
+//!
+//! ```text
+//! check ─▶ schema ─▶ copying ─▶ indexing ─▶ following ◀─▶ cutting_over ─▶ cut_over ◀─▶ rolling_back ─▶ rolled_back
+//!            └──────────┴───────────┴───────────┴─▶ aborting                 └─▶ finishing       aborting ◀─┘
+//! ```
+//!
+//! # Invariants
+//!
+//! - From the end of the copy on, at most one side accepts writes (`control/import/src/fence.rs`). A side is opened only when it has
+//!   every commit of the other (`control/import/src/commands/switch.rs`).
+//! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
+//! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
+//! - No password is in the state, in a message, or in the arguments of a process.
+
+mod address;
+mod commands;
+mod dump;
+mod fence;
+mod layout;
+mod progress;
+mod roles;
+mod schema;
+mod server;
+mod state;
+mod stream;
+mod transfer;
+
+use std::sync::Arc;
+
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+
+pub use address::Address;
+pub use commands::check::{Finding, Level, check};
+pub use commands::remove::{abort, finish};
+pub use commands::start::{StartOptions, Unkeyed, start};
+pub use commands::status::{Status, status};
+pub use commands::switch::{SwitchOptions, cut_over, roll_back};
+pub use commands::verify::{Difference, Verification, verify};
+pub use state::{STATE_DATABASE, Step};
+
+/// The environment of a command.
+pub struct Context {
+    /// The database in PostgreSQL.
+    pub source: Address,
+    /// The database in Alluvium, with a superuser.
+    pub target: Address,
+    /// Raising it makes the command fail at its next wait.
+    pub interrupt: Arc<Interrupt>,
+    /// The receiver of messages about progress.
+    pub report: fn(&str),
+}
+
+impl Context {
+    fn say(&self, message: impl AsRef<str>) {
+        (self.report)(message.as_ref());
+    }
+}
+
+/// An error that the user must resolve.
+fn failure(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+/// The monotonic clock.
+#[expect(clippy::disallowed_methods, reason = "timeouts, rates, and the length of a pause")]
+fn now() -> std::time::Instant {
+    std::time::Instant::now()
+}

@@ -1,0 +1,64 @@
+//! [`Meter`]: lines about the progress of a step, with its rate and the time that is left.
+
+use std::time::{Duration, Instant};
+
+/// The time between two lines.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// See the module.
+pub(crate) struct Meter {
+    /// The text of an amount.
+    unit: fn(u64) -> String,
+    /// The first sample. Work that was done before it does not count for the rate.
+    first: Option<(Instant, u64)>,
+    /// The time of the last line, from the first sample.
+    shown: Duration,
+}
+
+impl Meter {
+    pub fn new(unit: fn(u64) -> String) -> Self {
+        Self { unit, first: None, shown: Duration::ZERO }
+    }
+
+    /// Takes a sample, and returns a line if one is due. `total` may be an estimate.
+    pub fn sample(&mut self, done: u64, total: u64, now: Instant) -> Option<String> {
+        let (begun, before) = *self.first.get_or_insert((now, done));
+        if now - begun < self.shown + INTERVAL {
+            return None;
+        }
+        self.shown = now - begun;
+        let rate = done.saturating_sub(before) as f64 / self.shown.as_secs_f64();
+        let [done_text, total_text, rate_text] = [done, total.max(done), rate.round() as u64].map(self.unit);
+        let left = Duration::try_from_secs_f64((total.saturating_sub(done) as f64 / rate).ceil()).ok();
+        let left = left
+            .filter(|left| !left.is_zero())
+            .map(|left| format!(", about {} left", humantime::format_duration(left)));
+        Some(format!("{done_text} of {total_text}, {rate_text}/s{}", left.unwrap_or_default()))
+    }
+}
+
+/// A number of bytes with its unit.
+pub(crate) fn size(bytes: u64) -> String {
+    bytesize::ByteSize(bytes).to_string()
+}
+
+/// A number of rows with its unit.
+pub(crate) fn rows(count: u64) -> String {
+    format!("{count} rows")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_counts_from_the_first_sample() {
+        let (mut meter, begun) = (Meter::new(rows), crate::now());
+        let mut at = |seconds, done| meter.sample(done, 1000, begun + Duration::from_secs(seconds)).unwrap_or_default();
+        assert_eq!(at(0, 100), "");
+        assert_eq!(at(2, 100), "100 rows of 1000 rows, 0 rows/s");
+        assert_eq!(at(3, 110), "");
+        assert_eq!(at(10, 200), "200 rows of 1000 rows, 10 rows/s, about 1m 20s left");
+        assert_eq!(at(20, 1100), "1100 rows of 1100 rows, 50 rows/s");
+    }
+}

@@ -1,0 +1,137 @@
+//! The creation of the schema at the target: on trial, before the copy, and after it.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use postgres_protocol::escape::escape_literal;
+
+use crate::dump::Definition;
+use crate::server::Server;
+use crate::state::Plan;
+use crate::{Context, Finding, Level};
+
+/// Runs statements under a savepoint. The inner result has their notices or their error.
+pub(crate) fn attempt(target: &mut Server, sql: &str) -> Result<Result<Vec<SqlError>>> {
+    target.run("SAVEPOINT attempt")?;
+    let outcome = target.run(sql).map(|()| target.notices().to_vec());
+    match &outcome {
+        Ok(_) => target.run("RELEASE attempt")?,
+        // These say nothing about the statement, and must not make the import leave an object out.
+        Err(error) if ["40", "53", "57", "58"].iter().any(|class| error.code().starts_with(class)) => {
+            return Err(error.clone());
+        }
+        Err(_) => target.run("ROLLBACK TO attempt; RELEASE attempt")?,
+    }
+    Ok(outcome)
+}
+
+/// Tries all definitions in an open transaction, and notes in the plan which of them are late or refused.
+pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &mut Plan) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for is_late in [false, true] {
+        for definition in definitions {
+            let label = &definition.label;
+            if definition.follows_copy() {
+                plan.late.insert(label.clone());
+            }
+            if plan.late.contains(label) != is_late {
+                continue;
+            }
+            match attempt(scratch, &definition.sql)? {
+                Ok(notices) => {
+                    findings.extend(notices.iter().map(|notice| Finding::new(Level::Warning, label, notice.message())))
+                }
+                // It may depend on a late one, as the comment on an index does.
+                Err(_) if !is_late && !["", "TABLE", "SEQUENCE"].contains(&definition.kind.as_str()) => {
+                    plan.late.insert(label.clone());
+                }
+                Err(error) => {
+                    // Managed services give their own roles settings and memberships that no application needs.
+                    let level = if definition.kind.is_empty() { Level::Warning } else { Level::Unsupported };
+                    findings.push(Finding::new(level, label, &format!("is not imported; {}", error.message())));
+                    plan.late.remove(label);
+                    plan.refused.insert(label.clone());
+                }
+            }
+        }
+    }
+    Ok(findings)
+}
+
+fn naming(label: &str, error: &SqlError) -> SqlError {
+    SqlError::new(error.state(), format!("{label}: {}", error.message()))
+}
+
+pub(crate) fn create(target: &mut Server, definition: &Definition) -> Result<()> {
+    target.run(&definition.sql).map_err(|error| naming(&definition.label, &error))
+}
+
+/// Creates an object in a transaction of its own, unless an earlier command has done so.
+pub(crate) fn create_if_missing(target: &mut Server, definition: &Definition) -> Result<()> {
+    let duplicates = [SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT, SqlState::DUPLICATE_FUNCTION];
+    create(target, definition).or_else(|error| if duplicates.contains(&error.state()) { Ok(()) } else { Err(error) })
+}
+
+/// Builds indexes in several sessions, and returns the labels of those that exist. One that fails here, perhaps for lack of another
+/// object, is left to the caller, which creates the rest in order.
+pub(crate) fn build_indexes(
+    context: &Context,
+    target: &Server,
+    indexes: &[&Definition],
+    jobs: u8,
+) -> Result<BTreeSet<String>> {
+    let next = AtomicUsize::new(0);
+    let job = |mut session: Server| -> Result<Vec<String>> {
+        let mut built = Vec::new();
+        loop {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            let Some(index) = indexes.get(number) else { return Ok(built) };
+            context.say(format!("  {} of {}: {}", number + 1, indexes.len(), index.label));
+            match create_if_missing(&mut session, index) {
+                Ok(()) => built.push(index.label.clone()),
+                Err(error) if ["40", "42"].iter().any(|class| error.code().starts_with(class)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    };
+    let sessions = (0..indexes.len().min(jobs.into())).map(|_| target.sibling()).collect::<Result<Vec<_>>>()?;
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = sessions.into_iter().map(|session| scope.spawn(move || job(session))).collect();
+        let mut built = BTreeSet::new();
+        for thread in threads {
+            built.extend(thread.join().expect("a job does not panic")?);
+        }
+        Ok(built)
+    })
+}
+
+/// Computes the materialized views that are populated at the source, and not yet at the target.
+pub(crate) fn refresh_views(source: &mut Server, target: &Server) -> Result<()> {
+    let mut session = target.sibling()?;
+    let mut views = Vec::new();
+    for view in source.names("SELECT oid::regclass FROM pg_class WHERE relkind = 'm' AND relispopulated")? {
+        let view = escape_literal(&view);
+        views.extend(session.names(&format!(
+            "SELECT oid::regclass FROM pg_class WHERE oid = to_regclass({view}) AND NOT relispopulated"
+        ))?);
+    }
+    // The queries run as their owners, with the settings that the application would have.
+    session.run("RESET search_path; RESET row_security")?;
+    while !views.is_empty() {
+        let count = views.len();
+        for view in std::mem::take(&mut views) {
+            match session.run(&format!("REFRESH MATERIALIZED VIEW {view}")) {
+                Ok(()) => {}
+                // It reads another one that has yet to be computed.
+                Err(error)
+                    if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE && views.len() + 1 < count =>
+                {
+                    views.push(view)
+                }
+                Err(error) => return Err(naming(&view, &error)),
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! [`Server`]: a session on one side, with settings that no default of a role or database can disturb.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_replication::client::{Client, Row};
+use postgres_protocol::escape::escape_literal;
+
+use crate::{Address, failure, now};
+
+const SETTINGS: &str = "SET search_path = ''; SET default_transaction_read_only = off;
+    SET default_transaction_isolation = 'read committed'; SET statement_timeout = 0; SET lock_timeout = 0;
+    SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; SET row_security = off;
+    SET check_function_bodies = off; SET standard_conforming_strings = on; SET client_min_messages = notice;
+    SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex;
+    SET synchronous_commit = on; SET alluvium_import.bypass = on";
+
+/// The time that a lock, a slot or the end of a session is waited for.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// The time between two looks at a condition that writers may be waiting for.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The longest time for which a request for a table's lock holds up the application.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// One of the two databases.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Side {
+    Source,
+    Target,
+}
+
+impl std::fmt::Display for Side {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(if *self == Self::Source { "source" } else { "target" })
+    }
+}
+
+impl Side {
+    /// An error whose message has the side and all details.
+    fn explain(self, error: &SqlError) -> SqlError {
+        let fields = error.fields();
+        let parts = [Some(error.message()), fields.detail.as_deref(), fields.hint.as_deref()];
+        SqlError::new(error.state(), format!("{self}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join("; ")))
+    }
+}
+
+/// See the module.
+pub(crate) struct Server {
+    client: Client,
+    address: Address,
+    interrupt: Arc<Interrupt>,
+    pub side: Side,
+    /// The major version.
+    pub version: u32,
+    /// Whether `session_replication_role` could be set, so that triggers and foreign keys ignore this session.
+    pub is_replica: bool,
+    /// The time after which every call fails.
+    pub deadline: Option<Instant>,
+}
+
+impl Server {
+    pub fn connect(side: Side, address: &Address, interrupt: &Arc<Interrupt>) -> Result<Self> {
+        Self::connect_with(side, address, interrupt, &[])
+    }
+
+    fn connect_with(
+        side: Side,
+        address: &Address,
+        interrupt: &Arc<Interrupt>,
+        parameters: &[(&str, &str)],
+    ) -> Result<Self> {
+        let client =
+            Client::connect(&address.for_client()?, parameters, interrupt).map_err(|error| side.explain(&error))?;
+        let (address, interrupt) = (address.clone(), interrupt.clone());
+        let mut server = Self { client, address, interrupt, side, version: 0, is_replica: false, deadline: None };
+        server.version = server.value::<u32>("SHOW server_version_num")? / 10_000;
+        let is_alluvium = server.value::<String>("SELECT pg_catalog.version()")?.contains("Alluvium");
+        if server.version < 14 || is_alluvium != (side == Side::Target) {
+            return Err(failure("the source must be PostgreSQL 14 or later, and the target Alluvium"));
+        }
+        server.run(SETTINGS)?;
+        if is_alluvium || server.version >= 17 {
+            server.run("SET transaction_timeout = 0")?;
+        }
+        server.is_replica = server.run_if_permitted("SET session_replication_role = replica")?;
+        if is_alluvium && !server.is_replica {
+            return Err(failure("the role at the target must be a superuser"));
+        }
+        Ok(server)
+    }
+
+    /// Opens another session of the same kind.
+    pub fn sibling(&self) -> Result<Self> {
+        Self::connect(self.side, &self.address, &self.interrupt)
+    }
+
+    /// Opens a session that also takes replication commands.
+    pub fn replication_sibling(&self) -> Result<Self> {
+        Self::connect_with(self.side, &self.address, &self.interrupt, &[("replication", "database")])
+    }
+
+    /// Connects for the import `name`, and ends the sessions of its earlier commands, which may still be running a statement.
+    /// Two commands that do so at once cannot both keep their session.
+    pub fn claim(side: Side, address: &Address, name: &str, interrupt: &Arc<Interrupt>) -> Result<Self> {
+        let application = format!("{name}_ctl");
+        let mut server = Self::connect(side, &address.with("application_name", &application), interrupt)?;
+        let terminate = format!(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = {} AND pid <> pg_backend_pid()",
+            escape_literal(&application)
+        );
+        server.wait_until("the end of an earlier command", |server| Ok(!server.exists(&terminate)?))?;
+        Ok(server)
+    }
+
+    /// Makes one call of the client within the deadline.
+    pub fn call<T>(&mut self, call: impl FnOnce(&mut Client) -> Result<T>) -> Result<T> {
+        self.client.set_timeout(self.deadline.map(|deadline| deadline.saturating_duration_since(now())));
+        call(&mut self.client).map_err(|error| self.side.explain(&error))
+    }
+
+    pub fn rows(&mut self, sql: &str) -> Result<Vec<Row>> {
+        self.call(|client| client.query(sql))
+    }
+
+    pub fn row(&mut self, sql: &str) -> Result<Row> {
+        self.call(|client| client.query_one(sql))
+    }
+
+    /// Runs statements. Outside a transaction block they commit together.
+    pub fn run(&mut self, sql: &str) -> Result<()> {
+        self.rows(sql).map(drop)
+    }
+
+    /// Runs statements, and returns false if the role lacks a privilege.
+    pub fn run_if_permitted(&mut self, sql: &str) -> Result<bool> {
+        match self.run(sql) {
+            Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => Ok(false),
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    pub fn value<T: std::str::FromStr>(&mut self, sql: &str) -> Result<T> {
+        self.row(sql)?.parse(0)
+    }
+
+    /// The values of the first column.
+    pub fn names(&mut self, sql: &str) -> Result<BTreeSet<String>> {
+        self.rows(sql)?.iter().map(|row| row.parse(0)).collect()
+    }
+
+    pub fn exists(&mut self, sql: &str) -> Result<bool> {
+        Ok(!self.rows(sql)?.is_empty())
+    }
+
+    /// A random text of 32 hexadecimal digits.
+    pub fn random_text(&mut self) -> Result<String> {
+        self.value("SELECT replace(gen_random_uuid()::text, '-', '')")
+    }
+
+    pub fn database(&self) -> &str {
+        self.address.database()
+    }
+
+    /// The notices of the last statements.
+    pub fn notices(&self) -> &[SqlError] {
+        self.client.notices()
+    }
+
+    /// Polls a condition for up to [`PATIENCE`].
+    pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> Result<bool>) -> Result<()> {
+        let begun = now();
+        let explain =
+            |error: SqlError| SqlError::new(error.state(), format!("{}, while waiting for {what}", error.message()));
+        while !holds(self).map_err(explain)? {
+            if now() - begun > PATIENCE {
+                return Err(explain(failure(format!("{}: timeout expired", self.side))));
+            }
+            std::thread::park_timeout(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Runs DDL on a table that the application is using, without letting its statements queue up behind the lock.
+    pub fn alter_busy_table(&mut self, table: &str, ddl: &str) -> Result<()> {
+        // The first lock blocks no reader or writer, and is awaited for long enough to cancel an autovacuum.
+        let script = format!(
+            "BEGIN; SET LOCAL lock_timeout = '10s'; LOCK TABLE ONLY {table} IN SHARE UPDATE EXCLUSIVE MODE;
+             SET LOCAL lock_timeout = {}; {ddl}; COMMIT",
+            LOCK_TIMEOUT.as_millis()
+        );
+        self.wait_until(&format!("the transactions that use {table}"), |server| match server.run(&script) {
+            Err(error) if [SqlState::LOCK_NOT_AVAILABLE, SqlState::DEADLOCK_DETECTED].contains(&error.state()) => {
+                server.run("ROLLBACK")?;
+                std::thread::park_timeout(LOCK_TIMEOUT * 4);
+                Ok(false)
+            }
+            outcome => outcome.map(|()| true),
+        })
+    }
+}

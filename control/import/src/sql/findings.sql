@@ -1,0 +1,41 @@
+-- The findings that the source's catalogs give: level, object and message.
+SELECT 'error', 'wal_level', 'must be logical; changing it needs a restart' WHERE current_setting('wal_level') <> 'logical'
+UNION ALL SELECT 'error', 'source', 'is a standby; name its primary' WHERE pg_is_in_recovery()
+UNION ALL SELECT 'error', 'source', 'has the schema alluvium_import of another import; abort that one first'
+    FROM pg_namespace WHERE nspname = 'alluvium_import'
+UNION ALL SELECT 'error', 'DATABASE ' || datname, 'must be owned by the importing role, or by a role that it inherits'
+    FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'USAGE')
+UNION ALL SELECT 'error', 'default_transaction_read_only', 'is set for the database, and the cutover would overwrite it; reset it'
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
+    WHERE datname = current_database() AND setrole = 0 AND setting ~ '^default_transaction_read_only='
+UNION ALL SELECT 'error', name, 'must be readable and owned by the importing role, or by a role that it inherits' FROM relations
+    WHERE NOT (pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT'))
+UNION ALL SELECT 'error', name, 'has policies that may hide rows; give the importing role BYPASSRLS'
+    FROM relations WHERE row_security_active(oid)
+UNION ALL SELECT 'error', format('TRIGGER %s %s', tgrelid::regclass, tgname),
+        'is enabled as ALWAYS or REPLICA, and would fire for replicated rows; use ENABLE TRIGGER or DISABLE TRIGGER'
+    FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND tgname <> 'alluvium_fence'
+UNION ALL SELECT 'unsupported', 'large objects', 'are not in the stream' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
+UNION ALL SELECT 'warning', 'prepared transaction ' || gid, 'delays the copy and prevents a cutover until it ends'
+    FROM pg_prepared_xacts
+UNION ALL SELECT 'warning', 'max_prepared_transactions', 'is set, but Alluvium has no PREPARE TRANSACTION'
+    WHERE current_setting('max_prepared_transactions') <> '0'
+UNION ALL SELECT 'warning', 'max_slot_wal_keep_size', 'is set; the import must begin again if the source writes more during the copy'
+    WHERE current_setting('max_slot_wal_keep_size') <> '-1'
+UNION ALL SELECT 'warning', 'encoding ' || getdatabaseencoding(), 'becomes UTF8; a value that cannot be converted stops the import'
+    WHERE getdatabaseencoding() <> 'UTF8'
+UNION ALL SELECT 'warning', 'TABLESPACE ' || spcname, 'is replaced by the default tablespace'
+    FROM pg_tablespace WHERE spcname !~ '^pg_' AND oid IN (SELECT reltablespace FROM pg_class)
+UNION ALL SELECT 'warning', 'PUBLICATION ' || pubname, 'is not imported' FROM pg_publication
+UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not imported, and must be disabled before the cutover'
+    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()
+UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not imported' FROM pg_replication_slots WHERE database = current_database()
+UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
+    FROM pg_class WHERE relkind = 'm' AND relispopulated
+UNION ALL SELECT 'unsupported', configuration::regclass::text, 'belongs to an extension, and its rows are not imported'
+    FROM pg_extension, unnest(extconfig) configuration
+UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
+    FROM pg_settings WHERE name = 'TimeZone' AND source = 'configuration file' AND reset_val !~ '(UTC|GMT)$'
+UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
+    WHERE current_setting('is_superuser') = 'off'
+        AND NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'pg_create_subscription' AND pg_has_role(oid, 'USAGE'))

@@ -1,0 +1,7 @@
+-- The tables and sequences of the application.
+SELECT c.oid, c.relkind, c.relpersistence, c.relreplident, c.relowner, c.relnamespace,
+    -- Quoted in any case, since the two servers have different keywords.
+    '"' || replace(n.nspname, '"', '""') || '"."' || replace(c.relname, '"', '""') || '"' AS name
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p', 'S') AND n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', 'alluvium_import')
+    AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')

@@ -1,0 +1,227 @@
+//! The stored state of an import, and its lock.
+//!
+//! Both are in a database of their own, so that the imported one can be created and dropped, and its dumps and publications have no
+//! table of ours. The lock is an advisory one of the session that writes the state: a command that has lost it cannot store a step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use postgres_protocol::escape::escape_literal;
+use serde::{Deserialize, Serialize};
+
+use crate::server::{Server, Side};
+use crate::{Context, failure};
+
+/// The database with the table `public.imports`, which `control/import/src/sql/state.sql` defines.
+pub const STATE_DATABASE: &str = "alluvium_import";
+
+/// The stage of an import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// Roles, tables and the subscription are being created.
+    Schema,
+    /// The subscription is copying the tables.
+    Copying,
+    /// Indexes, constraints and triggers are being created.
+    Indexing,
+    /// The target is complete, and applies the changes of the source.
+    Following,
+    /// Writes are being moved to the target.
+    CuttingOver,
+    /// The target takes the writes.
+    CutOver,
+    /// Writes are being moved back to the source.
+    RollingBack,
+    /// The source takes the writes again.
+    RolledBack,
+    /// The import is being removed, and the source stays in use.
+    Aborting,
+    /// The import is being removed, and the target stays in use.
+    Finishing,
+}
+
+impl std::fmt::Display for Step {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(formatter)
+    }
+}
+
+/// The decisions that later commands need. It names objects, but has none of their definitions, which may contain secrets.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// The source's system identifier, and the OID of its database.
+    pub source_identity: String,
+    /// The options of CREATE DATABASE; `None` if the database must survive an abort.
+    pub database_options: Option<String>,
+    /// The labels of the definitions that follow the copy.
+    pub late: BTreeSet<String>,
+    /// The labels of the definitions that are not imported.
+    pub refused: BTreeSet<String>,
+    /// The tables and sequences that are not imported.
+    pub left_out: BTreeSet<String>,
+    /// Whether the loss of large objects has been accepted.
+    pub skips_large_objects: bool,
+    /// The tables that get the replica identity FULL at the source, and whether theirs was DEFAULT rather than NOTHING.
+    pub identities: BTreeMap<String, bool>,
+    /// A hash of each definition of the source, by label.
+    pub definitions: BTreeMap<String, String>,
+    /// Whether the source follows the target after the cutover.
+    pub has_way_back: bool,
+}
+
+/// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.
+pub(crate) struct Registry {
+    pub server: Server,
+    /// The name of the imported database, as a literal.
+    key: String,
+}
+
+/// A row of the table.
+pub(crate) struct State {
+    pub registry: Registry,
+    pub name: String,
+    pub step: Step,
+    pub estimated_rows: u64,
+    pub plan: Plan,
+}
+
+impl Registry {
+    /// Connects without the lock.
+    pub fn open(context: &Context) -> Result<Self> {
+        let server = Server::connect(Side::Target, &context.target.with("dbname", STATE_DATABASE), &Arc::default());
+        let absent = |error: SqlError| match error.state() {
+            SqlState::INVALID_CATALOG_NAME => SqlError::new(error.state(), "there is no import at the target"),
+            _ => error,
+        };
+        Ok(Self { server: server.map_err(absent)?, key: escape_literal(context.target.database()) })
+    }
+
+    /// Connects, and creates the database and the table if they are missing.
+    pub fn create(context: &Context) -> Result<Self> {
+        let mut registry = match Self::open(context) {
+            Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {
+                let mut server =
+                    Server::connect(Side::Target, &context.target.with("dbname", "postgres"), &context.interrupt)?;
+                let created = server.run(&format!("CREATE DATABASE {STATE_DATABASE} TEMPLATE template0"));
+                // Another command may have been first.
+                Self::open(context).map_err(|error| created.err().unwrap_or(error))?
+            }
+            opened => opened?,
+        };
+        // The owner of the database could forge plans, and any role that can connect could take the locks.
+        let is_foreign = "SELECT 1 FROM pg_database d JOIN pg_roles r ON r.oid = datdba
+                          WHERE datname = current_database() AND NOT rolsuper";
+        if registry.server.exists(is_foreign)? {
+            return Err(failure(format!("database {STATE_DATABASE} must belong to a superuser")));
+        }
+        let table = include_str!("sql/state.sql");
+        registry.server.run(&format!(
+            "SELECT pg_advisory_xact_lock(0, 0); REVOKE ALL ON DATABASE {STATE_DATABASE} FROM PUBLIC; {table}"
+        ))?;
+        Ok(registry)
+    }
+
+    /// Takes the lock. It waits briefly, for the session of a command that has just been killed.
+    pub fn locked(mut self) -> Result<Self> {
+        let lock = format!("SELECT pg_advisory_lock(hashtextextended({}, 0))", self.key);
+        match self.server.run(&format!("BEGIN; SET LOCAL lock_timeout = '2s'; {lock}; COMMIT")) {
+            Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => {
+                Err(failure("another command is working on this import"))
+            }
+            outcome => outcome.map(|()| self),
+        }
+    }
+
+    /// A query for columns of the import's row.
+    pub fn select(&self, columns: &str) -> String {
+        format!("SELECT {columns} FROM public.imports WHERE database = {}", self.key)
+    }
+
+    pub fn has_import(&mut self) -> Result<bool> {
+        let query = self.select("1");
+        self.server.exists(&query)
+    }
+
+    pub fn has_database(&mut self) -> Result<bool> {
+        self.server.exists(&format!("SELECT 1 FROM pg_database WHERE datname = {}", self.key))
+    }
+
+    /// Stores a new import.
+    pub fn insert(&mut self, context: &Context, plan: &Plan, estimated_rows: u64) -> Result<()> {
+        let name = format!("alluvium_import_{:.12}", self.server.random_text()?);
+        self.server.run(&format!(
+            "INSERT INTO public.imports (database, name, source, step, estimated_rows, plan)
+             VALUES ({}, '{name}', {}, '{}', {estimated_rows}, {})",
+            self.key,
+            escape_literal(&context.source.location()),
+            Step::Schema,
+            plan.literal()
+        ))
+    }
+
+    pub fn load(mut self) -> Result<State> {
+        let query = self.select("name, to_json(step), estimated_rows, plan");
+        let row = self.server.rows(&query)?.pop();
+        let row = row.ok_or_else(|| failure(format!("there is no import into database {}", self.key)))?;
+        let damaged = |error: serde_json::Error| failure(format!("the state of the import cannot be read: {error}"));
+        Ok(State {
+            registry: self,
+            name: row.parse(0)?,
+            step: serde_json::from_str(row.text(1)?).map_err(damaged)?,
+            estimated_rows: row.parse(2)?,
+            plan: serde_json::from_str(row.text(3)?).map_err(damaged)?,
+        })
+    }
+}
+
+impl Plan {
+    fn literal(&self) -> String {
+        escape_literal(&serde_json::to_string(self).expect("all keys are strings"))
+    }
+}
+
+impl State {
+    /// Runs a command that is valid in these steps, and stores its outcome.
+    pub fn run<T>(mut self, steps: &[Step], command: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if !steps.contains(&self.step) {
+            let next = match self.step {
+                Step::Schema | Step::Copying | Step::Indexing => "repeat `import`, or run `abort`",
+                Step::Following => "run `cutover` or `abort`",
+                Step::CuttingOver => "repeat `cutover`",
+                Step::CutOver => "run `finish` or `rollback`",
+                Step::RollingBack => "repeat `rollback`",
+                Step::RolledBack | Step::Aborting => "run `abort`",
+                Step::Finishing => "repeat `finish`",
+            };
+            return Err(failure(format!("the import is in step {}: {next}", self.step)));
+        }
+        self.update("error = NULL")?;
+        command(&mut self).inspect_err(|error| {
+            // The target itself may be the cause. The caller reports the error in any case.
+            let _ = self.update(&format!("error = {}", escape_literal(error.message())));
+        })
+    }
+
+    /// Stores a step, with the plan.
+    pub fn enter(&mut self, step: Step) -> Result<()> {
+        self.step = step;
+        self.update(&format!("step = '{step}', plan = {}", self.plan.literal()))
+    }
+
+    pub fn update(&mut self, assignments: &str) -> Result<()> {
+        let Registry { server, key } = &mut self.registry;
+        server.run(&format!("UPDATE public.imports SET {assignments}, updated_at = now() WHERE database = {key}"))
+    }
+
+    pub fn delete(&mut self) -> Result<()> {
+        let Registry { server, key } = &mut self.registry;
+        server.run(&format!("DELETE FROM public.imports WHERE database = {key}"))
+    }
+
+    /// The name of the publication, slot and subscription that carry the changes of a side.
+    pub fn stream_name(&self, publisher: Side) -> String {
+        if publisher == Side::Source { self.name.clone() } else { format!("{}_back", self.name) }
+    }
+}

@@ -1,0 +1,70 @@
+//! The copy of the data that a stream does not carry: sequences, and the tables outside it.
+
+use std::collections::BTreeSet;
+
+use alluvium_base::error::Result;
+use alluvium_replication::client::Client;
+use postgres_protocol::escape::escape_literal;
+
+use crate::failure;
+use crate::layout::Layout;
+use crate::server::Server;
+use crate::stream::Stream;
+
+/// The sequences of one transaction, each of which takes a lock.
+const SEQUENCES_PER_BATCH: usize = 500;
+/// The rows that are gathered for one write to the socket.
+const COPY_BYTES: usize = 64 << 10;
+
+/// Copies the positions of the sequences that differ.
+pub(crate) fn copy_sequences(stream: &mut Stream<'_>, layout: &Layout) -> Result<()> {
+    for batch in layout.sequences().chunks(SEQUENCES_PER_BATCH) {
+        let reads: Vec<String> = batch.iter().map(|name| format!("SELECT last_value, is_called FROM {name}")).collect();
+        let (wanted, present) = (stream.from.rows(&reads.join(";"))?, stream.to.rows(&reads.join(";"))?);
+        let mut writes = Vec::new();
+        for ((name, wanted), present) in batch.iter().zip(wanted).zip(present) {
+            if wanted != present {
+                let (value, is_called) = (wanted.parse::<i64>(0)?, wanted.text(1)? == "t");
+                writes.push(format!("SELECT setval({}, '{value}', {is_called})", escape_literal(name)));
+            }
+        }
+        stream.to.run(&writes.join(";"))?;
+    }
+    Ok(())
+}
+
+/// Fails if [`copy_tables`] would fire triggers and referential actions on a server.
+pub(crate) fn require_replica_role(server: &Server, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
+    match layout.tables().find(|(name, _)| !streamed.contains(*name)) {
+        Some((name, _)) if !server.is_replica => Err(failure(format!(
+            "{name} is not streamed, and copying it back needs the right to set session_replication_role at the {}",
+            server.side
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Replaces the rows of the tables that are not `streamed`.
+pub(crate) fn copy_tables(stream: &mut Stream<'_>, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
+    let Stream { from, to, .. } = stream;
+    for (name, table) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
+        let columns = table.list(|column| !column.is_generated);
+        let columns = if columns.is_empty() { columns } else { format!("({columns})") };
+        // TRUNCATE would refuse a table that a foreign key refers to.
+        to.run(&format!("BEGIN; DELETE FROM ONLY {name}"))?;
+        to.call(|client| client.begin_copy_in(&format!("COPY {name} {columns} FROM STDIN")))?;
+        from.call(|client| client.begin_copy_out(&format!("COPY {name} {columns} TO STDOUT")))?;
+        let mut buffer = Vec::<u8>::new();
+        while let Some(data) = from.call(Client::read_copy)? {
+            buffer.extend_from_slice(&data);
+            if buffer.len() >= COPY_BYTES {
+                to.call(|client| client.write_copy(&buffer))?;
+                buffer.clear();
+            }
+        }
+        to.call(|client| client.write_copy(&buffer))?;
+        to.call(Client::finish_copy_in)?;
+        to.run("COMMIT")?;
+    }
+    Ok(())
+}
