@@ -83,6 +83,19 @@ services:
     profiles: []
     command: ctl secrets /all-secrets --quiet
 
+  # Only for `run`: `alluvium ctl import`, in an image that has pg_dump. See docs/replication/move-in.md.
+  import:
+    image: alluvium-import
+    pull_policy: never
+    build: {context: .., dockerfile: Dockerfile.import, args: {ALLUVIUM_IMAGE: "${ALLUVIUM_IMAGE:-alluvium}"}}
+    logging: *logging
+    profiles: [tools]
+    environment:
+      ALLUVIUM_IMPORT_FROM:
+      ALLUVIUM_IMPORT_TO: postgres://postgres@balancer:5432/${ALLUVIUM_IMPORT_DATABASE:-app}
+      ALLUVIUM_IMPORT_TO_PASSWORD_FILE: /secrets/postgres/postgres-password
+    volumes: [*postgres]
+
   # MinIO's maintained fork, with MinIO's variables and routes. Any store that honours conditional PUT will do.
   store:
     image: docker.io/pgsty/silo:RELEASE.2026-09-03T13-18-01Z

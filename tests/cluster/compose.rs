@@ -222,7 +222,7 @@ fn every_container_gets_only_its_own_secrets() {
             let is_own = match mount.split(':').next().expect("a volume") {
                 "secrets" => false,
                 "secrets-api" => name == "control",
-                "secrets-postgres" => name.starts_with("compute"),
+                "secrets-postgres" => name.starts_with("compute") || name == "import",
                 "secrets-store-root" => name == "store",
                 "secrets-grafana" => name == "grafana",
                 "secrets-cluster" | "secrets-store" => text(&found["image"]) == "alluvium",
