@@ -3,6 +3,7 @@
 //! The peer is Debian's PostgreSQL 15, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
 
 mod capture;
+mod import;
 mod ingest;
 mod sending;
 mod subscriptions;

@@ -1,0 +1,77 @@
+//! The check, the verification, changes of the schema, and the abort.
+
+use super::{BYPASS, Move, START};
+use crate::harness::PASSWORD;
+use crate::replication::{connection_string, run};
+
+const DATABASES: &str = "SELECT datname FROM pg_database WHERE datname !~ '^(postgres|template.)$'";
+
+#[test]
+fn the_check_lists_every_obstacle_and_changes_nothing() {
+    let mut import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE TABLE places (id int PRIMARY KEY, spot point); CREATE INDEX spatial ON customers USING spgist ((name::text));
+         CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE); SELECT lo_create(0);
+         CREATE TABLE derived (a int, b int GENERATED ALWAYS AS (a) STORED PRIMARY KEY);
+         CREATE TABLE tagged (id text PRIMARY KEY, tags text[]); CREATE INDEX ON tagged USING gin (tags);
+         INSERT INTO tagged VALUES (repeat('x', 2600)); ALTER TABLE orders_0 ENABLE ALWAYS TRIGGER record;
+         SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'x' IN ROLE shop;
+         ALTER TABLE customers FORCE ROW LEVEL SECURITY",
+    );
+    let before = import.source_definitions();
+    let findings = [
+        r#"error: "public"."audit": has no replica identity"#,
+        r#"error: "public"."deferred": has no replica identity"#,
+        "error: TRIGGER public.orders_0 record",
+        "error: max_replication_slots",
+        "error: route to the source",
+        "unsupported: TABLE public.places",
+        "unsupported: INDEX public.spatial",
+        "unsupported: large objects",
+        r#"warning: "public"."recent": is unlogged"#,
+        r#"warning: "public"."derived": would have a generated column"#,
+        r#"warning: "public"."tagged": has primary keys that may be too long"#,
+        "warning: ROLE legacy: has an MD5 password",
+    ];
+    let text = import.fails(&["--check", "--jobs", "16", "--source-route", "port=1"], &findings);
+    assert!(!text.contains("by_customer"), "{text}");
+    import.fails(&["status", "--from", &connection_string(import.source)], &["could see the password"]);
+    import.role = "legacy";
+    let rights = ["error: replication connection", r#""customers": has policies"#, r#""places": must be readable"#];
+    import.fails(&START, &rights);
+    assert_eq!(import.source_definitions(), before);
+    assert_eq!(run(import.target, &format!("{DATABASES}; SELECT to_regrole('shop') IS NULL")), "alluvium_import\nt");
+}
+
+#[test]
+fn verify_names_rows_and_abort_leaves_nothing() {
+    let import = Move::new("postgres", "app");
+    run(import.source, "CREATE TABLE places (spot point); INSERT INTO places VALUES ('(1,1)')");
+    let before = import.source_definitions();
+    import.fails(&START, &["--skip-unsupported"]);
+    import.ctl(&["--unkeyed", "full", "--skip-unsupported"]);
+    assert!(import.ctl(&["verify"]).contains("All 3005 rows of 5 tables are equal"));
+    let state = run(import.target, "\\connect alluvium_import\nTABLE imports");
+    assert!(state.contains("|following|") && !state.contains(PASSWORD) && !state.contains("SCRAM"), "{state}");
+
+    import.at_target(&format!(
+        r#"{BYPASS} UPDATE customers SET moods = NULL WHERE id = 1234; DELETE FROM customers WHERE id = 77;
+           INSERT INTO audit SELECT generate_series(100, 200); INSERT INTO "it's ""odd""" VALUES ('x', 2)"#
+    ));
+    let rows = [
+        r#""customers": row ("id")=(1234) differs"#,
+        "=(77) is missing at the target",
+        "=(x,2.00) is only at the target",
+    ];
+    let text = import.fails(&["verify"], &rows);
+    assert_eq!((text.matches("\"customers\"").count(), text.matches("\"audit\"").count()), (2, 10), "{text}");
+    assert!(import.status()["verified_at"].is_null());
+
+    let elsewhere = format!("postgres://postgres@{}/template1", import.source);
+    import.fails(&["abort", "--from", &elsewhere], &["is not the source of this import"]);
+    import.ctl(&["abort"]);
+    assert_eq!(import.source_definitions(), before);
+    assert_eq!(run(import.target, DATABASES), "alluvium_import");
+    import.fails(&["status"], &["there is no import"]);
+}
