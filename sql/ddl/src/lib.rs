@@ -71,6 +71,7 @@ pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::tables::ledger::create_ledger;
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
+pub use self::tables::truncate::refill;
 use self::transaction::DdlTransaction;
 use self::trigger::event::commands::dispatch_and_collect;
 pub use self::trigger::event::journal::DdlEffects;

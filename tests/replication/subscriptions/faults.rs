@@ -89,6 +89,7 @@ async fn kills_of_the_primary_the_source_and_the_link_lose_nothing() {
         "SELECT string_agg(state, ' ' ORDER BY tablename) FROM alluvium_subscription_tables",
         "copying ready",
     );
+    assert_eq!(run(target, "SET lock_timeout = '10s'; SELECT count(*) FROM account"), "0");
 
     for round in 0..4 {
         match round % 3 {

@@ -10,6 +10,7 @@ use alluvium_syntax::ast::Truncate;
 use alluvium_types::functions::system::information::SequencePosition;
 
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
+use crate::{DdlContext, in_statement};
 
 /// TRUNCATE.
 pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> Result<()> {
@@ -65,6 +66,16 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         }
     }
     work.fire_truncate_triggers(&tables, TriggerTiming::After)
+}
+
+/// Gives new trees to an empty table, so that it can be loaded in bulk. The caller has locked out its writers, and must lock out its
+/// readers before it commits.
+pub fn refill(table: Oid, context: &DdlContext<'_>) -> Result<()> {
+    in_statement(context, |work| {
+        let old = super::alter_table::table_of(work, table)?;
+        let renewed = work.with_new_trees(&old)?;
+        work.put_table(renewed)
+    })
 }
 
 /// Tables that refer to those truncated must be truncated with them.

@@ -10,6 +10,7 @@
 //! - The source is not trusted: it can write only to the subscription's tables, and a message out of order is 08P01.
 //!   It can run DDL only as far as the subscription allows.
 
+mod bulk;
 mod ddl;
 mod relations;
 mod session;

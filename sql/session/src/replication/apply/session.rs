@@ -16,6 +16,7 @@ use alluvium_storage::Lsn;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::bulk::{lock_out_readers, renew_trees_if_empty};
 use super::target::{Target, concurrent_rename, lock_table};
 use crate::replication::subscriptions::RelationName;
 use crate::replication::subscriptions::progress::{Copied, OriginProgress, Progress, ProgressRows};
@@ -100,6 +101,7 @@ impl WorkerSession {
         read: &mut dyn FnMut() -> Result<Option<Bytes>>,
     ) -> Result<()> {
         let runner = self.runner()?;
+        let has_new_trees = renew_trees_if_empty(&runner, *oid)?;
         let target = Target::new(lock_table(&runner, *oid, name)?, name, columns, &[])?;
         let progress = {
             let _frame = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
@@ -123,6 +125,9 @@ impl WorkerSession {
             runner.context.count_written(plan.planned.kind, copy.finish(statement)?);
             progress
         };
+        if has_new_trees {
+            lock_out_readers(&runner, *oid)?;
+        }
         let copied = Copied { snapshot, rows: progress.rows_processed.get(), bytes: progress.bytes_processed.get() };
         self.with_progress(|rows| rows.put_table(*oid, Some(copied)))?;
         self.commit_from(snapshot)?;

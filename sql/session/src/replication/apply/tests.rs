@@ -9,6 +9,7 @@ use alluvium_types::functions::system::subscription_status::SubscriptionError;
 
 use super::relations::{MAX_DESCRIPTION_BYTES, MAX_STATEMENTS};
 use super::{Applier, WorkerSession};
+use crate::replication::subscriptions::RelationName;
 use crate::replication::subscriptions::progress::{Copied, OriginProgress};
 use crate::tests::query;
 use crate::{Session, testing};
@@ -90,6 +91,27 @@ fn only_changes_after_the_copy_of_a_subscribed_table_commit_with_the_origin() {
     world.applier.commit().unwrap();
     assert_eq!(query(&mut world.client, state), "20|0|0/15 SELECT 1");
     assert_eq!(world.client.context.server.store.catalog_version(), version);
+}
+
+#[test]
+fn the_copy_into_an_empty_table_fills_new_trees_beside_readers() {
+    let parted = "CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT";
+    let World { applier, client, .. } = &mut World::after(parted);
+    for (name, stored, rows) in [("other", "other", 0), ("other", "other", 1), ("p", "p1", 0), ("p", "p1", 1)] {
+        let before = client.context.catalog().unwrap();
+        let [oid, stored] = [name, stored].map(|name| before.relation(Some("public"), name, &[]).unwrap().oid());
+        let table = (oid, RelationName { schema: "public".to_owned(), name: name.to_owned() });
+        let mut data = Some(bytes::Bytes::from_static(b"1\n"));
+        let copied = applier.worker.copy_table(&table, &["id".to_owned()], Lsn(20), &mut || {
+            assert_eq!(query(client, &format!("SELECT count(*) FROM {name}")), format!("{rows} SELECT 1"));
+            let locked = query(client, &format!("DO 'BEGIN LOCK {name} IN ROW EXCLUSIVE MODE NOWAIT; END'"));
+            assert_eq!(locked, if rows == 0 { "55P03" } else { "DO" });
+            Ok(data.take())
+        });
+        copied.unwrap();
+        let after = client.context.catalog().unwrap();
+        assert_eq!(after.table(stored).unwrap().tree != before.table(stored).unwrap().tree, rows == 0);
+    }
 }
 
 #[test]
