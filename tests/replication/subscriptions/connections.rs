@@ -6,7 +6,7 @@ use alluvium_replication::client::{Client, ConnectionString};
 use alluvium_transport::tls::trial;
 
 use super::Pair;
-use crate::replication::{error_of, run, wait_for_rows};
+use crate::replication::{connection_string, error_of, run, wait_for_rows};
 
 const ACCESS: &str = "hostssl all by_scram 127.0.0.1/32 scram-sha-256
 hostssl all Alluvium 127.0.0.1/32 cert
@@ -76,4 +76,27 @@ fn every_ssl_mode_and_method_of_authentication() {
     client.write_copy("0000000000000001\n".repeat(5000).as_bytes()).unwrap();
     client.finish_copy_in().unwrap();
     wait_for_rows(pair.target, "SELECT sum(id) FROM t", "5000");
+}
+
+#[test]
+fn the_first_suitable_host_of_a_list_is_used() {
+    let pair = Pair::start("CREATE TABLE t (id int)");
+    let (source, target) = (pair.source, pair.target);
+    let hosts = connection_string(source).replace('@', &format!("@127.0.0.1:1,{target},"));
+    let string = |wanted: &str| format!("{hosts}?target_session_attrs={wanted}");
+    run(source, "INSERT INTO t VALUES (1); ALTER ROLE postgres SET default_transaction_read_only = on");
+    for (wanted, expected) in [
+        ("any", "0"),
+        ("read-write", "0"),
+        ("read-only", "1"),
+        ("primary", "0"),
+        ("standby", "08006"),
+        ("prefer-standby", "0"),
+    ] {
+        let row = Client::connect(&ConnectionString::parse(&string(wanted)).unwrap(), &[], &Arc::default())
+            .and_then(|mut client| client.query_one("SELECT count(*) FROM t"));
+        assert_eq!(row.as_ref().map_or_else(|error| error.code(), |row| row.text(0).unwrap()), expected, "{wanted}");
+    }
+    run(target, &format!("CREATE SUBSCRIPTION s CONNECTION '{}' PUBLICATION p", string("read-only")));
+    wait_for_rows(target, "SELECT id FROM t", "1");
 }

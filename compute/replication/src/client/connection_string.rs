@@ -25,7 +25,8 @@ impl ConnectionString {
 
     /// Checks the keywords and their values, as a connection would.
     pub fn check(&self) -> Result<()> {
-        super::options::Options::of(self).map(drop)
+        super::hosts::wanted_sessions(self)?;
+        super::hosts::split(self)?.iter().try_for_each(|single| super::options::Options::of(single).map(drop))
     }
 
     /// The value of a keyword.
@@ -90,9 +91,10 @@ impl ConnectionString {
         let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (address, database) = rest.split_once('/').unwrap_or((rest, ""));
-        let (host, port) = address.rsplit_once(':').filter(|(_, port)| !port.contains(']')).unwrap_or((address, ""));
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let parts = [("user", user), ("password", password), ("host", host), ("port", port), ("dbname", database)];
+        let (hosts, ports): (Vec<&str>, Vec<&str>) = address.split(',').map(host_and_port).unzip();
+        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let parts =
+            [("user", user), ("password", password), ("host", &*hosts), ("port", &*ports), ("dbname", database)];
         for (keyword, value) in parts {
             self.add(keyword, &decoded(value)?)?;
         }
@@ -105,6 +107,11 @@ impl ConnectionString {
         }
         Ok(())
     }
+}
+
+fn host_and_port(address: &str) -> (&str, &str) {
+    let (host, port) = address.rsplit_once(':').filter(|(_, port)| !port.contains(']')).unwrap_or((address, ""));
+    (host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host), port)
 }
 
 fn decoded(text: &str) -> Result<std::borrow::Cow<'_, str>> {

@@ -6,6 +6,7 @@
 
 mod backend;
 mod connection_string;
+mod hosts;
 mod options;
 mod startup;
 pub mod testing;

@@ -8,12 +8,12 @@ use socket2::TcpKeepalive;
 use super::connection_string::{ConnectionString, invalid};
 
 const SUPPORTED: &str = "host hostaddr port user password dbname options application_name fallback_application_name \
-    connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcert sslkey channel_binding";
+    connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcert sslkey channel_binding \
+    target_session_attrs";
 /// libpq's other keywords.
 const UNSUPPORTED: &str = "passfile service client_encoding replication keepalives_count tcp_user_timeout require_auth \
     requiressl requirepeer sslnegotiation sslcompression sslpassword sslcertmode sslcrl sslcrldir sslsni \
-    ssl_min_protocol_version ssl_max_protocol_version gssencmode gsslib gssdelegation krbsrvname target_session_attrs \
-    load_balance_hosts";
+    ssl_min_protocol_version ssl_max_protocol_version gssencmode gsslib gssdelegation krbsrvname load_balance_hosts";
 
 /// `sslmode`, weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ pub(super) enum Binding {
     Require,
 }
 
-/// A checked connection string, with its defaults.
+/// A checked connection string of one host, with its defaults.
 pub(super) struct Options<'a> {
     pub string: &'a ConnectionString,
     /// The name that the server's certificate must have.
@@ -61,9 +61,6 @@ impl<'a> Options<'a> {
         let address = string.get("hostaddr").unwrap_or(host);
         if address.starts_with(['/', '@']) {
             return Err(SqlError::unsupported("a Unix-domain socket in a connection string"));
-        }
-        if address.contains(',') {
-            return Err(SqlError::unsupported("a list of hosts in a connection string"));
         }
         let number = |keyword: &str, default: u16| {
             string.get(keyword).map_or(Ok(default), |text| text.parse::<u16>().map_err(|_| bad_value(keyword)))

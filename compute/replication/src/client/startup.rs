@@ -27,9 +27,12 @@ const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
 
 impl Client {
-    /// Connects and authenticates. `parameters` are added to the startup packet: settings, or `replication`. Raising `interrupt`
-    /// ends this wait and all later ones.
-    pub fn connect(string: &ConnectionString, parameters: &[(&str, &str)], interrupt: &Arc<Interrupt>) -> Result<Self> {
+    /// [`Client::connect`] for a string with one host.
+    pub(super) fn connect_to_host(
+        string: &ConnectionString,
+        parameters: &[(&str, &str)],
+        interrupt: &Arc<Interrupt>,
+    ) -> Result<Self> {
         let options = Options::of(string)?;
         // The inner result is that of a server that could be reached; the flag tells whether TLS was used.
         let attempt = |wants_tls: bool| -> Result<(Result<Self>, bool)> {

@@ -31,6 +31,7 @@ fn both_forms_of_connection_strings_are_read() {
         ("postgres://", ""),
         ("postgres://u:p%40?@h:1/d?ssl=true", "dbname='d' host='h' password='p@?' port='1' sslmode='require' user='u'"),
         ("postgresql://[::1]/d?user=a@b", "dbname='d' host='::1' user='a@b'"),
+        ("postgresql://a:1,[::1],b:2", "host='a,::1,b' port='1,,2'"),
         ("postgresql://[::1]:7", "host='::1' port='7'"),
     ] {
         assert_eq!(ConnectionString::parse(text).unwrap().reveal(), expected);
@@ -39,6 +40,7 @@ fn both_forms_of_connection_strings_are_read() {
 
 #[test]
 fn refusals_of_connection_strings_quote_no_value() {
+    let too_many = format!("host=a{}", ",secret".repeat(super::hosts::MAX_HOSTS));
     for (text, expected) in [
         ("password=my secret", "42601"),
         ("password=my secret host=a", "42601"),
@@ -52,7 +54,11 @@ fn refusals_of_connection_strings_quote_no_value() {
         ("sslkey=/secret", "0A000"),
         ("passfile=/secret", "0A000"),
         ("host=/secret", "0A000"),
-        ("host=a,secret", "0A000"),
+        ("host=a,/secret", "0A000"),
+        ("host=a,secret port=1,2,3", "42601"),
+        ("host=secret hostaddr=::1,::2", "42601"),
+        ("target_session_attrs=secret", "42601"),
+        (too_many.as_str(), "42601"),
     ] {
         let error = ConnectionString::parse(text).and_then(|string| string.check()).unwrap_err();
         assert!(error.code() == expected && !error.message().contains("secret"), "{text}: {error}");
