@@ -97,6 +97,11 @@ impl Program {
         connect(&self.config()).await
     }
 
+    /// A metric, summed over its labels.
+    pub fn metric(&self, name: &str) -> f64 {
+        cluster::metric(&self.tier, name)
+    }
+
     /// The text of `/metrics` or `/healthz`.
     pub fn admin_get(&self, path: &str) -> String {
         cluster::admin_get(&self.tier, path)

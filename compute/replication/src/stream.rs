@@ -111,6 +111,14 @@ impl<'a> Stream<'a> {
             }
             self.group.get_or_insert_with(|| Group { begun: now(), bytes: 0 });
         }
+        if let Some(wanted) = self.applier.changes_to_read_ahead(&message) {
+            let later = self.client.peek_stream()?.filter_map(|frame| match SenderFrame::decode(frame) {
+                Ok(SenderFrame::Data { payload, .. }) => Some(payload),
+                _ => None,
+            });
+            let coming = std::iter::once(payload).chain(later).map_while(|payload| Message::decode(payload).ok());
+            self.applier.read_ahead(wanted, coming)?;
+        }
         self.applier.apply(&message)?;
         if let Some(group) = &mut self.group {
             group.bytes += payload.len();

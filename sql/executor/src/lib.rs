@@ -94,7 +94,7 @@ pub(crate) use expr::{CompiledExpr, compare};
 pub use hierarchy::PartitionLocks;
 pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
-pub use read_ahead::Window;
+pub use read_ahead::{Window, load_by_unique_keys};
 pub use row_writer::references::{DeletedKeys, TakenKey};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::StatementRunner;

@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement, Store};
 use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
 use alluvium_types::value::hash::row_bytes;
 
 use crate::Context;
-use crate::table::{IndexAccess, TableAccess};
+use crate::table::{Entry, IndexAccess, TableAccess};
 
 /// The first window of an operator that is read to its end.
 const FIRST_ROWS: u32 = 128;
@@ -117,6 +118,33 @@ impl LookAheadBuffer {
             }
         }
     }
+}
+
+/// Loads the places of some rows in the plain unique keys of a table, and the stored rows that are there. A key with a NULL, or one
+/// that cannot be encoded, is left out.
+pub fn load_by_unique_keys(
+    statement: &Statement,
+    access: &TableAccess,
+    rows: &[Row],
+    eval: &EvalContext,
+) -> Result<()> {
+    let (mut row_keys, mut key) = (KeyBatch::default(), Vec::new());
+    for row in rows.iter().filter(|row| access.key_columns().iter().all(|part| !row[part.column].is_null())) {
+        key.clear();
+        if matches!(access.primary_key(row, &mut key), Ok(true)) {
+            row_keys.push(access.tree(), &key);
+        }
+    }
+    statement.load(&row_keys)?;
+    let loader = RowLoader { statement, access, long_columns: &[], batch_pages: rows.len() };
+    for index in access.indexes().iter().filter(|index| index.index().is_key()) {
+        let range = |row: &Row| {
+            key.clear();
+            matches!(index.entry_key(eval, row, &[], &mut key), Ok(Entry::Exclusive)).then(|| KeyRange::point(&key))
+        };
+        loader.load_searches(Some(index), &Vec::from_iter(rows.iter().map(range)), Direction::Forward, 1)?;
+    }
+    Ok(())
 }
 
 /// Loads the rows of a table, and the long values of some of their columns.

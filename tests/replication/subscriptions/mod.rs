@@ -6,6 +6,7 @@ mod faults;
 mod rows;
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use super::{connection_string, run, start_peer, wait_for_rows};
 use crate::harness::Program;
@@ -17,7 +18,7 @@ struct Pair {
     target: SocketAddr,
     peer: Postgres,
     program: Program,
-    _directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Pair {
@@ -28,13 +29,20 @@ impl Pair {
         let (source, target) = (peer.address, program.address);
         run(source, &format!("{schema}; CREATE PUBLICATION p FOR ALL TABLES"));
         run(target, schema);
-        Pair { source, target, peer, program, _directory: directory }
+        Pair { source, target, peer, program, directory }
     }
 
     /// Creates the subscription `s`, and waits for the end of its initial copy.
     fn subscribe(&self) {
         run(self.target, &create(self.source));
         self.wait_for("state", "streaming");
+    }
+
+    /// Stops Alluvium, and replaces it by the one that `start` returns for its data directory.
+    fn restart(self, start: impl FnOnce(&Path) -> Program) -> Pair {
+        self.program.stop();
+        let program = start(self.directory.path());
+        Pair { target: program.address, program, ..self }
     }
 
     /// Waits until columns of `alluvium_subscriptions` have these values.

@@ -139,3 +139,22 @@ fn the_owner_of_a_table_gains_no_rights() {
     wait_for_rows(pair.target, seen, "mallory|default default of_row of_truncate when");
     pair.wait_for("errors", "0");
 }
+
+#[test]
+fn the_pages_of_a_cold_backlog_are_loaded_in_batches() {
+    let pair = Pair::start("CREATE TABLE t (id int PRIMARY KEY, n int, pad char(900))");
+    run(pair.source, "INSERT INTO t SELECT i, 0, '' FROM generate_series(1, 8000) i");
+    pair.subscribe();
+    run(pair.target, "ALTER SUBSCRIPTION s DISABLE");
+    run(
+        pair.source,
+        "DO 'BEGIN FOR i IN 1..500 LOOP UPDATE t SET n = 1 WHERE id = i * 3571 % 8000; COMMIT; END LOOP; END'",
+    );
+    let pair = pair.restart(|data| Program::start_with(data, &["--autovacuum", "off"]));
+    run(pair.target, "ALTER SUBSCRIPTION s ENABLE");
+    pair.wait_for("transactions >= 500", "t");
+    let [misses, trips] =
+        ["misses", "round_trips"].map(|name| pair.program.metric(&format!("alluvium_cache_{name}_total")));
+    assert!(misses > 300.0 && trips < 100.0, "{misses} misses in {trips} round trips");
+    wait_for_rows(pair.target, "SELECT sum(n) FROM t", "500");
+}

@@ -30,6 +30,9 @@ use self::transport::{POLL_INTERVAL, Transport, WaitLimit, failure};
 
 /// The most bytes of one read.
 const READ_BYTES: usize = 128 << 10;
+/// A look ahead in a stream stops reading at this many bytes, or after this time.
+const PEEK_BYTES: usize = 1 << 20;
+const PEEK_TIME: Duration = Duration::from_millis(1);
 /// The notices that are kept of one command. Later ones are dropped.
 const MAX_NOTICE_BYTES: usize = 1 << 20;
 
@@ -145,6 +148,14 @@ impl Client {
         }
     }
 
+    /// The frames that [`Client::poll_stream`] will return next, as far as they have arrived.
+    pub(crate) fn peek_stream(&mut self) -> Result<impl Iterator<Item = &[u8]>> {
+        let deadline = crate::now() + PEEK_TIME;
+        // The end of the connection is reported after the frames before it.
+        while self.input.len() < PEEK_BYTES && matches!(self.read(PEEK_TIME)?, Some(1..)) && crate::now() < deadline {}
+        Ok(backend::copy_data(&self.input))
+    }
+
     fn begin_call(&mut self) {
         self.limit.deadline = self.timeout.map(|timeout| crate::now() + timeout);
     }
@@ -216,18 +227,22 @@ impl Client {
         if let Some(frame) = self.buffered()? {
             return Ok(Some(frame));
         }
+        match self.read(wait)? {
+            None => Ok(None),
+            Some(0) => Err(failure("server closed the connection unexpectedly")),
+            Some(_) => self.buffered(),
+        }
+    }
+
+    /// Reads once into the buffer, and returns the number of bytes; `None` if none came in time.
+    fn read(&mut self, wait: Duration) -> Result<Option<usize>> {
         if std::mem::replace(&mut self.read_wait, wait) != wait {
             self.stream.set_read_wait(wait).map_err(failure)?;
         }
-        match self.limit.attempt(|| self.stream.read(&mut self.scratch))? {
-            None => Ok(None),
-            Some(0) => Err(failure("server closed the connection unexpectedly")),
-            Some(bytes) => {
-                self.input.extend_from_slice(&self.scratch[..bytes]);
-                self.received_bytes += bytes as u64;
-                self.buffered()
-            }
-        }
+        let Some(bytes) = self.limit.attempt(|| self.stream.read(&mut self.scratch))? else { return Ok(None) };
+        self.input.extend_from_slice(&self.scratch[..bytes]);
+        self.received_bytes += bytes as u64;
+        Ok(Some(bytes))
     }
 
     /// The next message in the buffer, apart from those that may come at any time.

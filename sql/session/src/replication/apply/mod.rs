@@ -12,6 +12,7 @@
 
 mod bulk;
 mod ddl;
+mod read_ahead;
 mod relations;
 mod session;
 mod target;
@@ -21,6 +22,7 @@ mod writer;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::Message;
+use alluvium_executor::Window;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::subscription_status::{Receipt, SubscriptionError};
 
@@ -45,6 +47,7 @@ struct SourceTransaction {
 pub struct Applier {
     worker: WorkerSession,
     relations: Relations,
+    window: Window,
     /// The origin that the next commit stores.
     origin: OriginProgress,
     durable_lsn: Lsn,
@@ -68,7 +71,16 @@ impl Applier {
             statistics.last_error.take_if(|(last, _)| last.lsn.is_none());
         }
         let relations = Relations::new(std::mem::take(&mut worker.progress.tables));
-        Ok(Self { worker, relations, origin, durable_lsn: origin.lsn, current: None, transactions: 0, missing_rows: 0 })
+        Ok(Self {
+            worker,
+            relations,
+            window: Window::new(false),
+            origin,
+            durable_lsn: origin.lsn,
+            current: None,
+            transactions: 0,
+            missing_rows: 0,
+        })
     }
 
     /// The stored origin: the most that the source may be told.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_decoding::protocol::{Relation, Value};
@@ -184,6 +185,21 @@ impl Relations {
         let is_found = writer.write(runner, change)?;
         self.statements += writer.statement_count() - prepared;
         Ok(is_found)
+    }
+
+    /// The local table of a relation, if it is subscribed, stores its rows itself, and can be locked for reading at once.
+    pub fn target_without_waiting(&self, runner: &Runner, relation: u32) -> Result<Option<Target>> {
+        let Some(source) = self.described.get(&relation) else { return Ok(None) };
+        let Ok(found) = local_table(&*runner.context.catalog()?, &source.name) else { return Ok(None) };
+        let key = runner.context.lock_space | u64::from(found.oid);
+        if found.is_partitioned()
+            || !self.subscribed.0.contains_key(&found.oid)
+            || !runner.transaction.lock_table(key, TableLockMode::AccessShare, WaitPolicy::Skip)?
+        {
+            return Ok(None);
+        }
+        let table = runner.context.catalog()?.table(found.oid).cloned();
+        Ok(table.and_then(|table| Target::new(table, &source.name, &source.columns, &source.identity).ok()))
     }
 
     /// Applies a TRUNCATE. The source names every table that a CASCADE has reached.
