@@ -4,7 +4,7 @@ use std::process::Command;
 
 use super::Pair;
 use crate::harness::tools::succeeded;
-use crate::harness::{binary, state};
+use crate::harness::{Program, binary, state};
 use crate::replication::{connection_string, error_of, run, start_peer, wait_for_rows};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
@@ -52,6 +52,57 @@ fn a_gap_or_another_source_stops_the_subscription() {
     run(pair.target, &format!("ALTER SUBSCRIPTION s CONNECTION '{}'", connection_string(other.address)));
     pair.wait_for("error_detail LIKE '%system identifier%'", "t");
     assert_eq!(run(pair.target, IDS), "");
+}
+
+#[test]
+fn a_restored_database_stops_at_the_gap() {
+    let (pair, restored) = (Pair::start(TABLE), tempfile::tempdir().unwrap());
+    let store = format!("file://{}/objects", restored.path().display());
+    run(pair.source, "INSERT INTO t VALUES (1)");
+    pair.subscribe();
+    let pair = pair.restart(|data| {
+        for command in [vec!["prepare-store"], vec!["disaster-recovery", "--yes", "--from-dev", data.to_str().unwrap()]]
+        {
+            succeeded(
+                "ctl",
+                Command::new(binary()).arg("ctl").args(command).args(["--store", &store]).output().unwrap(),
+            );
+        }
+        Program::start(data)
+    });
+    let before = run(pair.source, "SELECT pg_current_wal_insert_lsn(); INSERT INTO t VALUES (2)");
+    wait_for_rows(pair.source, &format!("SELECT confirmed_flush_lsn > '{before}' FROM pg_replication_slots"), "t");
+    let pair = pair.restart(|_| Program::start_with(&restored.path().join("data"), &["--store", &store]));
+    run(pair.source, "INSERT INTO t VALUES (3)");
+    pair.wait_for("state", "detached");
+    run(pair.target, "ALTER SUBSCRIPTION s ENABLE");
+    pair.wait_for("state, error_code, error_message LIKE '%without a gap'", "failed|55000|t");
+    assert_eq!(run(pair.target, IDS), "1");
+}
+
+#[test]
+fn a_subscription_stays_in_its_database_and_its_password_in_the_present() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = Program::start(directory.path());
+    let address = program.address;
+    let time = run(
+        address,
+        "CREATE DATABASE a;\n\\connect a
+         CREATE TABLE t (id int); CREATE PUBLICATION p FOR TABLE t;
+         CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
+         CREATE EVENT TRIGGER e ON sql_drop WHEN TAG IN ('DROP TABLE') EXECUTE FUNCTION f();
+         CREATE SUBSCRIPTION s CONNECTION 'password=secret' PUBLICATION p WITH (connect = false, slot_name = NONE);
+         SELECT clock_timestamp()",
+    );
+    assert!(error_of(address, "DROP DATABASE a WITH (FORCE)").contains("logical replication subscription"));
+    run(address, "CREATE DATABASE b TEMPLATE a");
+    assert!(error_of(address, "\\connect b\nDELETE FROM t").contains("55000"));
+    assert!(error_of(address, "\\connect b\nDROP TABLE t").contains("22012"));
+    let shown = "SELECT subname, subconninfo FROM pg_subscription";
+    assert_eq!(run(address, shown), "s|password=secret");
+    assert_eq!(run(address, &format!("SET alluvium.as_of = '{time}'; {shown}")), "s|");
+    run(address, "\\connect a\nDROP SUBSCRIPTION s");
+    run(address, "DROP DATABASE a; DROP DATABASE b");
 }
 
 #[test]

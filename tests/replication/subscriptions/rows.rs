@@ -7,10 +7,11 @@ use crate::harness::Program;
 use crate::replication::{run, wait_for_rows, wait_until_equal};
 
 const SCHEMA: &str = include_str!("schema.sql");
-const TABLES: &[&str] = &["typed", "keyed", "alike", r#""Odd ""name""#, "parted", "parent", "child"];
+const TABLES: &[&str] = &["typed", "rare", "keyed", "alike", r#""Odd ""name""#, "parted", "parent", "child"];
 
 const FIRST_ROWS: &str = r#"
     INSERT INTO typed (id) VALUES (1), (2);
+    INSERT INTO rare (id, s) VALUES (1, 'A'), (2, 'b');
     INSERT INTO keyed (n, body) SELECT 1, string_agg(md5(i::text), '') FROM generate_series(1, 32768) i;
     INSERT INTO alike VALUES (1, 1.0), (1, 1.00), (NULL, NULL), (NULL, NULL), (NULL, NULL);
     INSERT INTO "Odd ""name" VALUES ('a', 1);
@@ -22,6 +23,9 @@ const CHANGES: &str = r#"
     INSERT INTO typed (id, g, u) VALUES (3, NULL, NULL);
     UPDATE typed SET id = id + 10;
     DELETE FROM typed WHERE id = 12;
+    INSERT INTO rare (id) VALUES (3);
+    UPDATE rare SET id = id + 10;
+    DELETE FROM rare WHERE id = 12;
     INSERT INTO keyed (n, body) SELECT 2, reverse(body) FROM keyed;
     UPDATE keyed SET n = 3 - n;
     UPDATE keyed SET id = DEFAULT WHERE id = 1;
@@ -58,6 +62,9 @@ fn check_changes(source: SocketAddr, target: SocketAddr) {
 #[test]
 fn every_kind_of_change_arrives_from_postgres() {
     let pair = Pair::start(SCHEMA);
+    let uncovered = "SELECT typname FROM pg_type WHERE typtype IN ('b', 'r', 'm') AND typname !~ '^_'
+        AND oid NOT IN (SELECT atttypid FROM pg_attribute WHERE attrelid IN ('typed'::regclass, 'rare'::regclass) AND attnum > 0)";
+    assert_eq!(run(pair.target, uncovered), "pg_node_tree", "only the type without an input function is left out");
     check_changes(pair.source, pair.target);
 }
 
@@ -157,4 +164,29 @@ fn the_pages_of_a_cold_backlog_are_loaded_in_batches() {
         ["misses", "round_trips"].map(|name| pair.program.metric(&format!("alluvium_cache_{name}_total")));
     assert!(misses > 300.0 && trips < 100.0, "{misses} misses in {trips} round trips");
     wait_for_rows(pair.target, "SELECT sum(n) FROM t", "500");
+}
+
+#[test]
+fn local_ddl_takes_effect_between_changes_and_policies_hold_for_its_code() {
+    let pair = Pair::start("CREATE TABLE t (id int PRIMARY KEY)");
+    run(
+        pair.target,
+        "CREATE ROLE app; CREATE TABLE secret AS SELECT 9 n; GRANT SELECT ON secret TO app;
+         ALTER TABLE secret ENABLE ROW LEVEL SECURITY; CREATE FUNCTION f() RETURNS int STABLE RETURN 1",
+    );
+    pair.subscribe();
+    let steps = [
+        ("ALTER TABLE t ADD n int DEFAULT f()", "1"),
+        ("CREATE OR REPLACE FUNCTION f() RETURNS int STABLE RETURN (SELECT n FROM secret)", "9"),
+        ("CREATE INDEX CONCURRENTLY ON t (n)", "9"),
+        ("ALTER TABLE t ALTER id TYPE int8", "9"),
+        ("ALTER TABLE t OWNER TO app", ""),
+        ("ALTER ROLE app BYPASSRLS", "9"),
+    ];
+    for (id, (change, expected)) in steps.into_iter().enumerate() {
+        run(pair.target, change);
+        run(pair.source, &format!("INSERT INTO t VALUES ({id})"));
+        wait_for_rows(pair.target, &format!("SELECT * FROM t WHERE id = {id}"), &format!("{id}|{expected}"));
+    }
+    pair.wait_for("errors, (SELECT count(*) FROM alluvium_check())", "0|0");
 }

@@ -27,3 +27,22 @@ CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (10);
 CREATE TABLE high PARTITION OF parted DEFAULT;
 CREATE TABLE parent (id int PRIMARY KEY);
 CREATE TABLE child (id int PRIMARY KEY REFERENCES parent ON DELETE CASCADE);
+CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree;
+CREATE TABLE rare (
+    id int, a "char" DEFAULT 'x', b name DEFAULT 'n', c int2vector DEFAULT '1 2', d oidvector DEFAULT '3 4',
+    e oid DEFAULT 4000000000, f tid DEFAULT '(1,2)', g xid DEFAULT '5', h cid DEFAULT '6', i xid8 DEFAULT '7',
+    j refcursor DEFAULT 'c', k cidr DEFAULT '::/0', l varbit DEFAULT '10', m macaddr8 DEFAULT '01:02:03:04:05:06',
+    n pg_lsn DEFAULT '1/A', o jsonpath DEFAULT '$.a ? (@ > 1)', p tsquery DEFAULT 'a:* & !b',
+    q pg_snapshot DEFAULT '3:9:4', r txid_snapshot DEFAULT '3:9:', s citext UNIQUE, t hstore DEFAULT 'a=>NULL',
+    u ltree DEFAULT 'a.b', v lquery DEFAULT 'a.*', w ltxtquery DEFAULT 'a & b', x mood[] DEFAULT '{sad}',
+    y pair[] DEFAULT '{"(1,a)",NULL}', z positive[] DEFAULT '{{1},{2}}',
+    r1 int8range DEFAULT 'empty', r2 numrange DEFAULT '(1.50,)', r3 tsrange DEFAULT '[2001-02-03,infinity]',
+    r4 tstzrange DEFAULT '(,2001-02-03)', r5 daterange DEFAULT '[0044-03-15 BC,)',
+    m1 int4multirange DEFAULT '{[1,2),[4,5)}', m2 int8multirange DEFAULT '{}', m3 nummultirange DEFAULT '{(,)}',
+    m4 tsmultirange DEFAULT '{[2001-02-03,)}', m5 tstzmultirange DEFAULT '{[2001-02-03,)}',
+    m6 datemultirange DEFAULT '{[2001-02-03,)}',
+    o1 regproc DEFAULT 'now', o2 regprocedure DEFAULT 'abs(int)', o3 regoper DEFAULT '||/',
+    o4 regoperator DEFAULT '+(int,int)', o5 regclass DEFAULT 'typed', o6 regtype DEFAULT 'mood',
+    o7 regnamespace DEFAULT 'public', o8 regrole DEFAULT 'postgres'::text::regrole, o9 regconfig DEFAULT 'english',
+    o10 regdictionary DEFAULT 'simple');
+ALTER TABLE rare REPLICA IDENTITY FULL;
