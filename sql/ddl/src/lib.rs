@@ -149,7 +149,7 @@ pub fn execute_journaled(
     variables: Option<binder::VariableValues<'_>>,
     context: &DdlContext<'_>,
 ) -> Result<(CommandTag, DdlEffects)> {
-    let journal = RefCell::new(Journal::default());
+    let journal = RefCell::new(Journal::new(statement));
     let tag = run(statement, source, variables, Some(&journal), context)?;
     Ok((tag, journal.into_inner().finish(statement)))
 }

@@ -19,6 +19,9 @@ pub trait StatementRunner: Send + Sync {
     /// Calls the function of a trigger, and returns the row that it has returned, if any.
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>>;
 
+    /// Fires the event triggers for the rewrite of a table by a command with this tag.
+    fn fire_table_rewrite(self: Arc<Self>, tag: &str, table: Oid, reason: i32) -> Result<()>;
+
     /// Runs `work`. If it fails, the statements that it has run are undone.
     fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()>;
 

@@ -166,6 +166,12 @@ impl SessionFunctions for SessionContext {
             }
             (F::AlluviumRelease, [Datum::Text(name)]) => self.release_subscription(name),
             (F::PgDropReplicationSlot, [name]) => self.drop_replication_slot(string(name)?),
+            (F::PgEventTriggerTableRewriteOid, []) => {
+                Ok(Datum::Oid(self.rewrite_of_event("pg_event_trigger_table_rewrite_oid")?.0))
+            }
+            (F::PgEventTriggerTableRewriteReason, []) => {
+                Ok(Datum::Int4(self.rewrite_of_event("pg_event_trigger_table_rewrite_reason")?.1))
+            }
             (F::PgExportSnapshot, []) => self.export_snapshot(),
             (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
             (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),

@@ -23,6 +23,8 @@ pub struct EventTrigger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DdlEvent {
     Start,
+    /// Before the rows of a table are computed anew.
+    Rewrite,
     /// Before `End`, if the statement has dropped anything.
     Drop,
     End,
@@ -30,12 +32,13 @@ pub enum DdlEvent {
 
 impl DdlEvent {
     /// All events, in the order of firing.
-    pub const ALL: [Self; 3] = [Self::Start, Self::Drop, Self::End];
+    pub const ALL: [Self; 4] = [Self::Start, Self::Rewrite, Self::Drop, Self::End];
 
     /// Its name in SQL.
     pub fn name(self) -> &'static str {
         match self {
             Self::Start => "ddl_command_start",
+            Self::Rewrite => "table_rewrite",
             Self::Drop => "sql_drop",
             Self::End => "ddl_command_end",
         }

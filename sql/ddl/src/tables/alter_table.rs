@@ -302,6 +302,7 @@ impl DdlTransaction<'_> {
         new: Table,
         computed: Vec<(usize, Expr)>,
     ) -> Result<()> {
+        self.announce_rewrite(old, &new)?;
         self.next_step_at_newest()?;
         self.refuse_pending_duplicates(old)?;
         computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));

@@ -92,6 +92,9 @@ impl StatementRunner for SessionContext {
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         Runner::of(self)?.call_trigger(call)
     }
+    fn fire_table_rewrite(self: Arc<Self>, tag: &str, table: Oid, reason: i32) -> Result<()> {
+        Runner::of(self)?.fire_table_rewrite(tag, table, reason)
+    }
     fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
         self.has_deferred_triggers(table)
     }

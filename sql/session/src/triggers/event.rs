@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::DdlEvent;
+use alluvium_catalog::{DdlEvent, Oid};
 use alluvium_ddl::DdlEffects;
 use alluvium_planner::binder::VariableValues;
 use alluvium_syntax::ast::Ddl;
@@ -29,6 +29,10 @@ impl Runner {
         source: &str,
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
+        // The interrupted statement holds descriptors that it has yet to write.
+        if self.context.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
+            return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
+        }
         let suspension = &self.context.interrupt.suspension;
         let may_suspend = suspension.spend();
         suspension.forbid();
@@ -48,6 +52,11 @@ impl Runner {
         }
         self.fire_event_triggers(DdlEvent::End, &command, effects)?;
         Ok(tag.0)
+    }
+
+    /// Fires the triggers of `table_rewrite`, in the middle of a statement.
+    pub(crate) fn fire_table_rewrite(&self, tag: &str, table: Oid, reason: i32) -> Result<()> {
+        self.fire_event_triggers(DdlEvent::Rewrite, tag, Arc::new(DdlEffects::of_rewrite(table, reason)))
     }
 
     /// A read-only transaction fires none: it refuses the statement or, on a replica, changes only temporary objects.
@@ -78,6 +87,14 @@ impl SessionContext {
     pub(crate) fn commands_of_event(&self, eval: &EvalContext) -> Result<Vec<Row>> {
         let running = self.frames.event().ok_or_else(|| misplaced("pg_event_trigger_ddl_commands", "an"))?;
         running.effects.commands(&*self.catalog()?, eval)
+    }
+
+    /// The table that is about to be rewritten and the reason, for the function of this name.
+    pub(crate) fn rewrite_of_event(&self, function: &str) -> Result<(Oid, i32)> {
+        self.frames
+            .event()
+            .and_then(|running| running.effects.rewrite)
+            .ok_or_else(|| misplaced(function, "a table_rewrite"))
     }
 
     /// The rows of `pg_event_trigger_dropped_objects`.

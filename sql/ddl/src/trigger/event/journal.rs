@@ -22,6 +22,10 @@ use crate::transaction::DdlTransaction;
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Journal {
+    /// The command tag of the statement.
+    pub(super) tag: String,
+    /// The tables for which `table_rewrite` has fired.
+    pub(super) rewritten: BTreeSet<Oid>,
     pub(super) writes: Writes,
     pub(super) commands: Vec<Command>,
     dropped: BTreeMap<ObjectId, ObjectIdentity>,
@@ -47,9 +51,16 @@ pub struct DdlEffects {
     commands: Vec<Command>,
     /// The rows of `pg_event_trigger_dropped_objects`.
     pub dropped: Vec<Row>,
+    /// The table that is about to be rewritten, and the code of the reason.
+    pub rewrite: Option<(Oid, i32)>,
 }
 
 impl DdlEffects {
+    /// Those of the event `table_rewrite`.
+    pub fn of_rewrite(table: Oid, reason: i32) -> Self {
+        Self { rewrite: Some((table, reason)), ..Self::default() }
+    }
+
     /// The rows of `pg_event_trigger_ddl_commands`, with the present names. Objects that a trigger has dropped are left out.
     pub fn commands(&self, catalog: &Catalog, eval: &EvalContext) -> Result<Vec<Row>> {
         self.commands.iter().filter_map(|command| command.row(catalog, eval).transpose()).collect()
@@ -78,6 +89,11 @@ impl DdlTransaction<'_> {
 }
 
 impl Journal {
+    /// An empty journal for a statement.
+    pub(crate) fn new(statement: &Ddl) -> Self {
+        Self { tag: statement.tag(), ..Self::default() }
+    }
+
     fn note_row(&mut self, key: ObjectKey, before: &Catalog, after: &Catalog, eval: &EvalContext) -> Result<()> {
         if key.kind == ObjectKind::Comment {
             self.writes.commented = Some((key.oid, key.object, key.sub));
@@ -130,7 +146,7 @@ impl Journal {
             ]);
         }
         named.append(&mut others);
-        DdlEffects { commands: self.commands, dropped: named }
+        DdlEffects { commands: self.commands, dropped: named, rewrite: None }
     }
 
     /// Whether the statement itself asks for an object to be dropped: the column `original`.

@@ -8,7 +8,7 @@ pub(crate) mod tags;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{DdlEvent, EventTrigger, Firing, Oid, class};
+use alluvium_catalog::{DdlEvent, EventTrigger, Firing, Oid, Table, class};
 use alluvium_syntax::ast::{self, AlterEventTrigger, CreateEventTrigger, FunctionName, RoutineSignature};
 use alluvium_types::BaseType;
 
@@ -20,7 +20,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateEventTrigg
     let name = statement.name.name.clone();
     work.require_superuser_or(|_| false, &format!("permission denied to create event trigger \"{name}\""))
         .map_err(|error| error.with_hint("Must be superuser to create an event trigger."))?;
-    let (event, tags) = (event(&statement.event.name)?, tags::of_filters(&statement.filters)?);
+    let event = event(&statement.event.name)?;
+    let tags = tags::of_filters(event, &statement.filters)?;
     work.claim_standalone_name::<EventTrigger>(&name)?;
     let function = lock_function(work, &statement.function)?;
     let (oid, owner) = (work.allocate_oid()?, work.context.role);
@@ -35,7 +36,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterEventTrigger
 
 fn event(name: &str) -> Result<DdlEvent> {
     DdlEvent::ALL.into_iter().find(|event| event.name() == name).ok_or_else(|| match name {
-        "table_rewrite" | "login" => SqlError::unsupported(format!("the event {name}")),
+        "login" => SqlError::unsupported(format!("the event {name}")),
         _ => SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized event name \"{name}\"")),
     })
 }
@@ -54,6 +55,22 @@ fn lock_function(work: &mut DdlTransaction<'_>, name: &FunctionName) -> Result<O
 }
 
 impl DdlTransaction<'_> {
+    /// Fires the event `table_rewrite`, once for each table of a statement. Its triggers cannot change the catalog.
+    pub(crate) fn announce_rewrite(&self, old: &Table, new: &Table) -> Result<()> {
+        // The values of `pg_event_trigger_table_rewrite_reason`.
+        const NEW_COLUMN: i32 = 2;
+        const CHANGED_COLUMN: i32 = 4;
+        let (Some(journal), Some(runner)) = (self.journal, self.context.runner) else { return Ok(()) };
+        if !journal.borrow_mut().rewritten.insert(old.oid) {
+            return Ok(());
+        }
+        let tag = journal.borrow().tag.clone();
+        let reason = if new.columns.len() > old.columns.len() { NEW_COLUMN } else { CHANGED_COLUMN };
+        self.next_step_at_newest()?;
+        runner.clone().fire_table_rewrite(&tag, old.oid, reason)?;
+        self.require_no_pending_triggers(old, &tag)
+    }
+
     /// The event triggers that meet a condition.
     pub(crate) fn event_trigger_targets(&self, wanted: impl Fn(&EventTrigger) -> bool) -> Vec<Target> {
         self.catalog

@@ -1,6 +1,7 @@
 //! The commands that fire event triggers, and the filter WHEN TAG.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::DdlEvent;
 use alluvium_syntax::ast::{Ddl, Grant, GrantTarget, Ident, ObjectKind, Phrase};
 
 /// Whether a statement fires event triggers.
@@ -34,7 +35,7 @@ fn fires(tag: &str) -> Option<bool> {
 }
 
 /// The tags of a WHEN clause, in upper case.
-pub(super) fn of_filters(filters: &[(Ident, Vec<String>)]) -> Result<Vec<String>> {
+pub(super) fn of_filters(event: DdlEvent, filters: &[(Ident, Vec<String>)]) -> Result<Vec<String>> {
     let syntax_error = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
     if let Some((variable, _)) = filters.iter().find(|(variable, _)| variable.name != "tag") {
         return Err(syntax_error(format!("unrecognized filter variable \"{}\"", variable.name)));
@@ -44,7 +45,9 @@ pub(super) fn of_filters(filters: &[(Ident, Vec<String>)]) -> Result<Vec<String>
     }
     let checked = |written: &String| {
         let tag = written.to_ascii_uppercase();
-        match fires(&tag) {
+        let may_rewrite = matches!(&*tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER MATERIALIZED VIEW");
+        let is_possible = if event == DdlEvent::Rewrite { Some(may_rewrite) } else { fires(&tag) };
+        match is_possible {
             Some(true) => Ok(tag),
             Some(false) => Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,

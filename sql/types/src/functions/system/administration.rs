@@ -22,6 +22,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
     session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
     session(F::PgDropReplicationSlot, &[T::NAME], T::VOID).volatile(),
+    session(F::PgEventTriggerTableRewriteOid, &[], T::OID),
+    session(F::PgEventTriggerTableRewriteReason, &[], T::INT4),
     session(F::PgExportSnapshot, &[], T::TEXT).volatile(),
     session(F::PgIsWalReplayPaused, &[], T::BOOL).volatile(),
     session(F::PgGetWalReplayPauseState, &[], T::TEXT).volatile(),

@@ -99,6 +99,8 @@ session_functions! {
     TxidStatus "txid_status",
     PgEncodingToChar "pg_encoding_to_char",
     PgDropReplicationSlot "pg_drop_replication_slot",
+    PgEventTriggerTableRewriteOid "pg_event_trigger_table_rewrite_oid",
+    PgEventTriggerTableRewriteReason "pg_event_trigger_table_rewrite_reason",
     PgExportSnapshot "pg_export_snapshot",
     PgFunctionIsVisible "pg_function_is_visible",
     PgGetConstraintdef "pg_get_constraintdef",
