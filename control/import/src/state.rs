@@ -88,34 +88,53 @@ pub(crate) struct State {
 }
 
 impl Registry {
+    fn connect(context: &Context, database: &str) -> Result<Self> {
+        let server = Server::connect(Side::Target, &context.target.with("dbname", database), &Arc::default())?;
+        Ok(Self { server, key: escape_literal(context.target.database()) })
+    }
+
+    /// Connects to the database `postgres`, for work that must leave nothing behind. It has a lock of its own, and no table.
+    pub fn without_state(context: &Context) -> Result<Self> {
+        Self::connect(context, "postgres")
+    }
+
     /// Connects without the lock.
     pub fn open(context: &Context) -> Result<Self> {
-        let server = Server::connect(Side::Target, &context.target.with("dbname", STATE_DATABASE), &Arc::default());
-        let absent = |error: SqlError| match error.state() {
+        let mut registry = Self::connect(context, STATE_DATABASE).map_err(|error| match error.state() {
             SqlState::INVALID_CATALOG_NAME => SqlError::new(error.state(), "there is no import at the target"),
             _ => error,
-        };
-        Ok(Self { server: server.map_err(absent)?, key: escape_literal(context.target.database()) })
+        })?;
+        // The owner of the database could forge plans, and have its functions run by this session.
+        let is_foreign = "SELECT 1 FROM pg_database d JOIN pg_roles r ON r.oid = datdba
+                          WHERE datname = current_database() AND NOT rolsuper";
+        if registry.server.exists(is_foreign)? {
+            return Err(failure(format!("database {STATE_DATABASE} must belong to a superuser")));
+        }
+        Ok(registry)
+    }
+
+    /// Whether the import has been stored. It creates nothing.
+    pub fn has_begun(context: &Context) -> Result<bool> {
+        match Self::open(context).and_then(|mut registry| registry.has_import()) {
+            Err(error) if [SqlState::INVALID_CATALOG_NAME, SqlState::UNDEFINED_TABLE].contains(&error.state()) => {
+                Ok(false)
+            }
+            outcome => outcome,
+        }
     }
 
     /// Connects, and creates the database and the table if they are missing.
     pub fn create(context: &Context) -> Result<Self> {
         let mut registry = match Self::open(context) {
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {
-                let mut server =
-                    Server::connect(Side::Target, &context.target.with("dbname", "postgres"), &context.interrupt)?;
+                let mut server = Self::without_state(context)?.server;
                 let created = server.run(&format!("CREATE DATABASE {STATE_DATABASE} TEMPLATE template0"));
                 // Another command may have been first.
                 Self::open(context).map_err(|error| created.err().unwrap_or(error))?
             }
             opened => opened?,
         };
-        // The owner of the database could forge plans, and any role that can connect could take the locks.
-        let is_foreign = "SELECT 1 FROM pg_database d JOIN pg_roles r ON r.oid = datdba
-                          WHERE datname = current_database() AND NOT rolsuper";
-        if registry.server.exists(is_foreign)? {
-            return Err(failure(format!("database {STATE_DATABASE} must belong to a superuser")));
-        }
+        // Any role that can connect could take the locks.
         let table = include_str!("sql/state.sql");
         registry.server.run(&format!(
             "SELECT pg_advisory_xact_lock(0, 0); REVOKE ALL ON DATABASE {STATE_DATABASE} FROM PUBLIC; {table}"
@@ -139,7 +158,7 @@ impl Registry {
         format!("SELECT {columns} FROM public.imports WHERE database = {}", self.key)
     }
 
-    pub fn has_import(&mut self) -> Result<bool> {
+    fn has_import(&mut self) -> Result<bool> {
         let query = self.select("1");
         self.server.exists(&query)
     }

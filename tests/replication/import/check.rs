@@ -41,7 +41,10 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
     let rights = ["error: replication connection", r#""customers": has policies"#, r#""places": must be readable"#];
     import.fails(&START, &rights);
     assert_eq!(import.source_definitions(), before);
-    assert_eq!(run(import.target, &format!("{DATABASES}; SELECT to_regrole('shop') IS NULL")), "alluvium_import\nt");
+    assert_eq!(run(import.target, &format!("{DATABASES}; SELECT to_regrole('shop') IS NULL")), "t");
+
+    run(import.target, "CREATE ROLE intruder; CREATE DATABASE alluvium_import OWNER intruder");
+    import.fails(&["status"], &["must belong to a superuser"]);
 }
 
 #[test]

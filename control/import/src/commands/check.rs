@@ -59,11 +59,10 @@ impl std::fmt::Display for Finding {
 
 /// Lists the findings for an import with these options. [`StartOptions::accept`] judges them.
 pub fn check(context: &Context, options: &StartOptions) -> Result<Vec<Finding>> {
-    let mut registry = Registry::create(context)?.locked()?;
-    if registry.has_import()? {
+    if Registry::has_begun(context)? {
         return Err(failure("this import has already begun: see `import status`"));
     }
-    Ok(Check::run(context, options, &mut registry)?.findings)
+    Ok(Check::run(context, options)?.findings)
 }
 
 /// The results of a check.
@@ -77,7 +76,8 @@ pub(super) struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    pub fn run(context: &'a Context, options: &'a StartOptions, registry: &mut Registry) -> Result<Self> {
+    pub fn run(context: &'a Context, options: &'a StartOptions) -> Result<Self> {
+        let mut registry = Registry::without_state(context)?.locked()?;
         context.say("checking the source, and trying its schema");
         let mut source = Server::connect(Side::Source, &context.source, &context.interrupt)?;
         let (source_identity, skips_large_objects) = (source.value(SOURCE_IDENTITY)?, source.exists(LARGE_OBJECTS)?);
@@ -86,7 +86,7 @@ impl<'a> Check<'a> {
         check.catalogs()?;
         check.replication()?;
         check.long_keys()?;
-        let locale = check.database(registry)?;
+        let locale = check.database(&mut registry)?;
         let scratch = format!("alluvium_check_{}", dump::hash(context.target.database()));
         let drop_scratch = format!("DROP DATABASE IF EXISTS {scratch} WITH (FORCE)");
         registry.server.run(&drop_scratch)?;

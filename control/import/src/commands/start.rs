@@ -54,15 +54,14 @@ impl StartOptions {
 
 /// Begins or resumes an import, and returns once the target has caught up with the source.
 pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
-    let mut registry = Registry::create(context)?.locked()?;
-    if !registry.has_import()? {
-        let check = Check::run(context, options, &mut registry)?;
+    if !Registry::has_begun(context)? {
+        let check = Check::run(context, options)?;
         check.findings.iter().for_each(|finding| context.say(finding.to_string()));
         options.accept(&check.findings)?;
-        registry.insert(context, &check.plan, check.estimated_rows)?;
+        Registry::create(context)?.insert(context, &check.plan, check.estimated_rows)?;
     }
     let steps = [Step::Schema, Step::Copying, Step::Indexing, Step::Following, Step::CuttingOver];
-    registry.load()?.run(&steps, |state| {
+    Registry::open(context)?.locked()?.load()?.run(&steps, |state| {
         if state.step == Step::Schema
             && let Some(locale) = &state.plan.database_options
             && !state.registry.has_database()?
