@@ -1,66 +1,160 @@
 //! The definitions that a dump lacks: roles, memberships, and the properties of the database.
 //!
-//! `pg_dumpall` is not used, because it would overwrite roles that the target has.
+//! `pg_dumpall` is not used, because it would overwrite roles that the target has. No stream carries these definitions, so the plan
+//! remembers those that were applied, and [`synchronize`] repeats the source's later changes.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::password::scram_sha_256;
+use serde::{Deserialize, Serialize};
 
-use crate::dump::Definition;
+use crate::dump::{self, Definition};
 use crate::server::Server;
-use crate::{Address, Finding, Level};
+use crate::state::State;
+use crate::{Address, Context, Finding, Level, schema};
 
-const ATTRIBUTES: &str = "concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
-    CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END, CASE WHEN rolcanlogin THEN 'LOGIN' END,
-    CASE WHEN rolreplication THEN 'REPLICATION' END, CASE WHEN rolbypassrls THEN 'BYPASSRLS' END,
-    'CONNECTION LIMIT ' || rolconnlimit, 'VALID UNTIL ' || quote_literal(rolvaliduntil))";
+const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO' || word END, ' ')
+    FROM (VALUES (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'),
+        (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) a (is_set, word))
+    || ' CONNECTION LIMIT ' || rolconnlimit";
 
-/// The definitions for the database of `target`, and warnings about the roles that will differ. `address` is that of the source.
-pub(crate) fn read(
+/// The record of a definition.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Applied {
+    /// The hash of its statements; empty while it is unknown whether they have committed.
+    hash: String,
+    /// The statements that take it back.
+    undo: String,
+}
+
+/// The present definitions of the source.
+#[derive(Default)]
+pub(crate) struct Globals {
+    /// In the order in which they are applied. Several may have one label.
+    pub definitions: Vec<Definition>,
+    /// Warnings about the roles that will differ.
+    pub findings: Vec<Finding>,
+    records: BTreeMap<String, Applied>,
+}
+
+impl Globals {
+    /// Reads them for the database of `target`. `address` is that of the source, and `applied` has the earlier ones by label.
+    pub fn read(
+        source: &mut Server,
+        target: &mut Server,
+        address: &Address,
+        applied: &BTreeMap<String, Applied>,
+    ) -> Result<Self> {
+        let existing = target.names("SELECT rolname FROM pg_roles")?;
+        let is_foreign = |name: &str| existing.contains(name) && !applied.contains_key(&format!("ROLE {name}"));
+        let has_passwords = source.exists("SELECT 1 WHERE has_table_privilege('pg_authid', 'SELECT')")?;
+        let catalog = if has_passwords { "pg_authid" } else { "pg_roles" };
+        let mut globals = Self::default();
+        for row in source.rows(&format!(
+            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil FROM {catalog} WHERE rolname !~ '^pg_'"
+        ))? {
+            let (name, stored) = (row.text(0)?, row.optional(2)?);
+            let (label, alter) = (format!("ROLE {name}"), format!("ALTER ROLE {}", escape_identifier(name)));
+            if is_foreign(name) {
+                globals.warn(&label, "exists at the target, and keeps its password and attributes there");
+                continue;
+            }
+            let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$"));
+            if !existing.contains(name) {
+                let own = address.get("password").filter(|_| verifier.is_none() && address.get("user") == Some(name));
+                let password = own.map_or_else(|| "NULL".to_owned(), |own| escape_literal(&scram_sha_256(own.as_bytes())));
+                let sql = format!("CREATE ROLE {} PASSWORD {password}", escape_identifier(name));
+                globals.definitions.push(Definition { label: label.clone(), sql, ..Definition::default() });
+                if verifier.or(own).is_none() && row.text(3)? == "t" {
+                    globals.warn(&label, &format!("{}; set one at the target", password_problem(stored)));
+                }
+            }
+            // DROP ROLE could fail for the objects of other databases.
+            globals.add(label, format!("{alter} {}", row.text(1)?), format!("{alter} NOLOGIN"));
+            if let Some(time) = row.optional(4)? {
+                let sql = format!("{alter} VALID UNTIL {}", escape_literal(time));
+                globals.add(format!("VALIDITY of {name}"), sql, format!("{alter} VALID UNTIL 'infinity'"));
+            }
+            let label = format!("PASSWORD of {name}");
+            if let Some(verifier) = verifier {
+                globals.add(label, format!("{alter} PASSWORD {}", escape_literal(verifier)), format!("{alter} PASSWORD NULL"));
+            } else if !has_passwords && let Some(record) = applied.get(&label) {
+                // An earlier command was able to read it.
+                globals.records.insert(label, record.clone());
+            }
+        }
+        // A dropped role stays an imported one, in case it is created again.
+        for label in applied.keys().filter(|label| label.starts_with("ROLE ")) {
+            globals.records.entry(label.clone()).or_default();
+        }
+        let (database, query) = (escape_literal(target.database()), include_str!("sql/globals.sql"));
+        for row in
+            source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({query}) globals"))?
+        {
+            if !row.optional(3)?.is_some_and(is_foreign) {
+                globals.add(row.parse(0)?, row.parse(1)?, row.parse(2)?);
+            }
+        }
+        Ok(globals)
+    }
+
+    fn add(&mut self, label: String, sql: String, undo: String) {
+        let record = self.records.entry(label.clone()).or_default();
+        *record = Applied { hash: dump::hash(&format!("{}{sql}", record.hash)), undo };
+        self.definitions.push(Definition { label, sql, ..Definition::default() });
+    }
+
+    fn warn(&mut self, label: &str, message: &str) {
+        self.findings.push(Finding::new(Level::Warning, label, message));
+    }
+}
+
+fn password_problem(stored: Option<&str>) -> &'static str {
+    match stored {
+        None => "has no password",
+        Some(stored) if stored.starts_with("md5") => "has an MD5 password",
+        Some(_) => "has a password that the importing role cannot read",
+    }
+}
+
+/// Applies the definitions that are new or have changed at the source, and undoes those that are gone.
+pub(crate) fn synchronize(
+    context: &Context,
+    state: &mut State,
     source: &mut Server,
     target: &mut Server,
-    address: &Address,
-) -> Result<(Vec<Definition>, Vec<Finding>)> {
-    let existing = target.names("SELECT rolname FROM pg_roles")?;
-    let catalog = if source.exists("SELECT 1 WHERE has_table_privilege('pg_authid', 'SELECT')")? {
-        "pg_authid"
-    } else {
-        "pg_roles"
-    };
-    let (mut definitions, mut findings) = (Vec::new(), Vec::new());
-    let roles =
-        format!("SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin FROM {catalog} WHERE rolname !~ '^pg_'");
-    for row in source.rows(&roles)? {
-        let name = row.text(0)?;
-        let label = format!("ROLE {name}");
-        if existing.contains(name) {
-            findings.push(Finding::new(
-                Level::Warning,
-                &label,
-                "exists at the target, and keeps its password and attributes there",
-            ));
-            continue;
-        }
-        let (stored, own) = (row.optional(2)?, address.get("password").filter(|_| address.get("user") == Some(name)));
-        let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$")).map(str::to_owned);
-        let verifier = verifier.or_else(|| own.map(|password| scram_sha_256(password.as_bytes())));
-        if verifier.is_none() && row.text(3)? == "t" {
-            let problem = match stored {
-                None => "has no password",
-                Some(stored) if stored.starts_with("md5") => "has an MD5 password",
-                Some(_) => "has a password that the importing role cannot read",
-            };
-            findings.push(Finding::new(Level::Warning, &label, &format!("{problem}; set one at the target")));
-        }
-        let password = verifier.as_deref().map_or_else(|| "NULL".to_owned(), escape_literal);
-        let sql = format!("CREATE ROLE {} {} PASSWORD {password}", escape_identifier(name), row.text(1)?);
-        definitions.push(Definition { label, sql, ..Definition::default() });
+) -> Result<()> {
+    let old = state.plan.globals.clone();
+    let Globals { definitions, findings, records } = Globals::read(source, target, &context.source, &old)?;
+    let differs = |label: &&String| old.get(*label) != records.get(*label) && !state.plan.refused.contains(*label);
+    let changed: BTreeSet<String> = old.keys().chain(records.keys()).filter(differs).cloned().collect();
+    if changed.is_empty() {
+        return Ok(());
     }
-    let (database, globals) = (escape_literal(target.database()), include_str!("sql/globals.sql"));
-    for row in source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({globals}) globals"))? {
-        if row.optional(2)?.is_none_or(|role| !existing.contains(role)) {
-            definitions.push(Definition { label: row.parse(0)?, sql: row.parse(1)?, ..Definition::default() });
+    // After a kill, the roles that this transaction creates must not be taken for the target's own.
+    for label in &changed {
+        state.plan.globals.entry(label.clone()).or_insert_with(|| records[label].clone()).hash.clear();
+    }
+    state.enter(state.step)?;
+    let undone = old.iter().map(|(label, record)| (label, &record.undo));
+    let statements = undone.chain(definitions.iter().map(|definition| (&definition.label, &definition.sql)));
+    target.run("BEGIN")?;
+    for (label, sql) in statements.filter(|(label, _)| changed.contains(*label)) {
+        if let Err(error) = schema::attempt(target, sql)? {
+            context.say(Finding::new(Level::Warning, label, error.message()).to_string());
         }
     }
-    Ok((definitions, findings))
+    target.run("COMMIT")?;
+    // The check has reported on the first ones.
+    if !old.is_empty() {
+        changed.iter().for_each(|label| context.say(format!("  {label} has changed at the source")));
+        findings
+            .iter()
+            .filter(|finding| changed.contains(&finding.object))
+            .for_each(|finding| context.say(finding.to_string()));
+    }
+    state.plan.globals = records;
+    state.enter(state.step)
 }

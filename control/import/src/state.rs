@@ -10,6 +10,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use postgres_protocol::escape::escape_literal;
 use serde::{Deserialize, Serialize};
 
+use crate::roles::Applied;
 use crate::server::{Server, Side};
 use crate::{Context, failure};
 
@@ -67,6 +68,8 @@ pub(crate) struct Plan {
     pub identities: BTreeMap<String, bool>,
     /// A hash of each definition of the source, by label.
     pub definitions: BTreeMap<String, String>,
+    /// The roles and the properties of the database that the target has been given, by label.
+    pub globals: BTreeMap<String, Applied>,
     /// Whether the source follows the target after the cutover.
     pub has_way_back: bool,
 }

@@ -195,8 +195,9 @@ impl<'a> Check<'a> {
     fn schema(&mut self, database: &str) -> Result<()> {
         let context = self.context;
         let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;
-        let (mut definitions, warnings) = roles::read(&mut self.source, &mut scratch, &context.source)?;
-        self.findings.extend(warnings);
+        let roles::Globals { mut definitions, findings, .. } =
+            roles::Globals::read(&mut self.source, &mut scratch, &context.source, &self.plan.globals)?;
+        self.findings.extend(findings);
         scratch.run("BEGIN")?;
         let subscribe = format!(
             "CREATE SUBSCRIPTION {database} CONNECTION {} PUBLICATION {database}

@@ -13,7 +13,7 @@ use crate::dump::{self, Definition};
 use crate::server::{Server, Side};
 use crate::state::State;
 use crate::stream::Stream;
-use crate::{Context, failure};
+use crate::{Context, failure, roles};
 
 const SOURCE_IDENTITY: &str =
     "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
@@ -41,6 +41,10 @@ impl<'a> Import<'a> {
             Side::Target => (&mut self.target, &mut self.source),
         };
         Stream { context: self.context, name: self.state.stream_name(publisher), from, to }
+    }
+
+    fn synchronize_roles(&mut self) -> Result<()> {
+        roles::synchronize(self.context, self.state, &mut self.source, &mut self.target)
     }
 
     fn dump(&self) -> Result<Vec<Definition>> {

@@ -9,7 +9,7 @@ use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::state::Registry;
-use crate::{Context, Finding, Level, Step, failure, fence, roles, schema, transfer};
+use crate::{Context, Finding, Level, Step, failure, fence, schema, transfer};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -76,6 +76,7 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
 impl Import<'_> {
     fn advance(&mut self, options: &StartOptions) -> Result<()> {
         self.give_up_cutover()?;
+        self.synchronize_roles()?;
         if self.state.step == Step::Schema && !fence::exists(&mut self.target, &self.state.name)? {
             self.context.say("creating roles and tables");
             self.prepare_source()?;
@@ -122,11 +123,10 @@ impl Import<'_> {
         let dumped = self.dump()?;
         self.state.plan.definitions = dump::hashes(&dumped);
         self.state.enter(Step::Schema)?;
-        let (globals, _) = roles::read(&mut self.source, &mut self.target, &self.context.source)?;
         let (target, plan, name) = (&mut self.target, &self.state.plan, &self.state.name);
         target.run("BEGIN")?;
         fence::create(target, name)?;
-        for definition in globals.iter().chain(&dumped) {
+        for definition in &dumped {
             if !plan.late.contains(&definition.label) && !plan.refused.contains(&definition.label) {
                 schema::create(target, definition)?;
             }

@@ -165,6 +165,9 @@ impl Import<'_> {
                 stream.to.side
             )));
         }
+        if old == Side::Source {
+            self.synchronize_roles()?;
+        }
         Ok(Prepared { layout, streamed })
     }
 
