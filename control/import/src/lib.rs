@@ -19,6 +19,7 @@ mod address;
 mod commands;
 mod dump;
 mod fence;
+mod jobs;
 mod layout;
 mod progress;
 mod roles;

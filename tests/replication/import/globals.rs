@@ -1,7 +1,7 @@
 //! Definitions that neither a dump nor the stream carries.
 
-use super::{Move, START};
-use crate::replication::run;
+use super::{CUTOVER, Move, START};
+use crate::replication::{run, wait_for_rows};
 
 #[test]
 fn the_cutover_has_the_latest_roles() {
@@ -22,4 +22,27 @@ fn the_cutover_has_the_latest_roles() {
                      has_database_privilege(rolname, current_database(), 'CREATE')
                  FROM pg_authid a JOIN pg_roles USING (rolname) WHERE a.rolcanlogin AND NOT a.rolsuper ORDER BY 1";
     assert_eq!(import.at_target(roles), run(import.source, roles));
+}
+
+#[test]
+fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
+    let import = Move::new("postgres", "postgres");
+    // The peer lacks the library of pg_cron, and needs only its catalog entries.
+    run(
+        import.source,
+        "CREATE SCHEMA cron;
+         CREATE TABLE cron.job (jobid bigint, schedule text, command text, database text DEFAULT 'postgres',
+             nodename text DEFAULT 'localhost', username text DEFAULT 'shop', active boolean DEFAULT true, jobname text);
+         INSERT INTO pg_extension VALUES (900000, 'pg_cron', 10, 11, false, '1.6', ARRAY['cron.job'::regclass::oid], ARRAY['']);
+         ALTER EXTENSION pg_cron ADD SCHEMA cron; ALTER EXTENSION pg_cron ADD TABLE cron.job;
+         INSERT INTO cron.job VALUES (5, '@reboot', '', DEFAULT), (6, '1 second', '', 'other')",
+    );
+    import.fails(&START, &["unsupported: JOB 5"]);
+    import.ctl(&["--unkeyed", "full", "--skip-unsupported"]);
+    run(import.source, "INSERT INTO cron.job VALUES (7, '1 second', 'INSERT INTO audit VALUES (-1)')");
+    import.ctl(&CUTOVER);
+    wait_for_rows(import.source, "SELECT min(id) FROM audit", "-1");
+    assert_eq!(import.at_target("SELECT jobid, nextval('cron.jobid_seq') FROM cron.job"), "7|8");
+    import.ctl(&["rollback"]);
+    assert_eq!(import.at_target("SELECT detached FROM cron.job_status"), "t");
 }

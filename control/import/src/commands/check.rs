@@ -8,7 +8,7 @@ use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
 use crate::layout::{SourceTable, with_relations};
 use crate::server::{Server, Side};
 use crate::state::{Plan, Registry};
-use crate::{Context, StartOptions, Unkeyed, dump, failure, roles, schema};
+use crate::{Context, StartOptions, Unkeyed, dump, failure, jobs, roles, schema};
 
 /// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
@@ -210,6 +210,7 @@ impl<'a> Check<'a> {
         match dump::read(&context.source, self.source.version) {
             Ok(dumped) => {
                 definitions.extend(dumped);
+                definitions.extend(jobs::read(&mut self.source)?);
                 self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
                 let names = with_relations("SELECT name FROM relations");
                 self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;

@@ -21,7 +21,7 @@ use super::{Import, LARGE_OBJECTS};
 use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::Registry;
-use crate::{Context, Step, failure, fence, now, stream, transfer};
+use crate::{Context, Step, failure, fence, jobs, now, stream, transfer};
 
 /// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
 const SMALL_LAG: Duration = Duration::from_millis(200);
@@ -167,6 +167,7 @@ impl Import<'_> {
         }
         if old == Side::Source {
             self.synchronize_roles()?;
+            jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
         }
         Ok(Prepared { layout, streamed })
     }
@@ -239,6 +240,8 @@ impl Import<'_> {
         let mut stream = self.stream(old);
         fence::end_sessions(stream.to)?;
         context.say(format!("the {} accepts writes", stream.to.side));
+        let target = if old == Side::Source { &mut *stream.to } else { &mut *stream.from };
+        jobs::set_running(target, old == Side::Source)?;
         if let Some(command) = &options.then {
             let failed = |reason: String| failure(format!("the writes have moved, but --then has failed: {reason}"));
             let status = Command::new("sh").arg("-c").arg(command).stdout(std::io::stderr()).status();

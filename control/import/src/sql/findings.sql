@@ -33,7 +33,14 @@ UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not imported' FROM pg_repl
 UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
     FROM pg_class WHERE relkind = 'm' AND relispopulated
 UNION ALL SELECT 'unsupported', configuration::regclass::text, 'belongs to an extension, and its rows are not imported'
-    FROM pg_extension, unnest(extconfig) configuration
+    FROM pg_extension, unnest(extconfig) configuration WHERE extname <> 'pg_cron'
+UNION ALL SELECT 'unsupported', 'cron.job', 'cannot be read in full; give the importing role BYPASSRLS, and USAGE on the schema'
+    FROM pg_extension, pg_class c WHERE extname = 'pg_cron' AND c.oid = ANY (extconfig) AND relname = 'job'
+        AND (row_security_active(c.oid) OR NOT has_schema_privilege(relnamespace, 'USAGE'))
+UNION ALL SELECT 'warning', 'pg_cron', 'is imported without its history, its time zone and the jobs that run in other databases'
+    FROM pg_extension WHERE extname = 'pg_cron'
+UNION ALL SELECT 'warning', 'pg_cron', format('keeps its jobs in database %s, so they are not imported', setting)
+    FROM pg_settings WHERE name = 'cron.database_name' AND setting <> current_database()
 UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
     FROM pg_settings WHERE name = 'TimeZone' AND source = 'configuration file' AND reset_val !~ '(UTC|GMT)$'
 UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
