@@ -230,9 +230,7 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
         let mut table = Table::clone(old);
         table.marks.is_unlogged = unlogged;
         require_logged_parents(work, &table)?;
-        if !unlogged {
-            work.outcome.note_logged(&table);
-        }
+        work.outcome.note_uncaptured(table.oid);
         work.put_table(table)?;
     }
     if unlogged {

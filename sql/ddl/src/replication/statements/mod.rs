@@ -43,7 +43,7 @@ pub(crate) struct Outcome {
     has_temporary: bool,
     /// The values that stable defaults have given to existing rows, by the name of the new column.
     defaults: BTreeMap<String, (Datum, DataType)>,
-    /// For each table, the columns whose new values a subscriber cannot compute.
+    /// For each table, the columns whose new values a subscriber cannot compute. No columns: its rows may be other ones altogether.
     unrepeatable: BTreeMap<Oid, Vec<usize>>,
 }
 
@@ -57,9 +57,9 @@ impl Outcome {
         }
     }
 
-    /// Notes that a table was unlogged, so that subscribers lack its rows.
-    pub fn note_logged(&mut self, table: &Table) {
-        self.unrepeatable.entry(table.oid).or_default().extend(0..table.columns.len());
+    /// Notes that the changes of a table have not been captured so far.
+    pub fn note_uncaptured(&mut self, table: Oid) {
+        self.unrepeatable.entry(table).or_default();
     }
 
     /// Notes that a column of all rows is computed by an expression.
@@ -125,7 +125,7 @@ impl DdlTransaction<'_> {
 
     /// Captures the definition of the table of CREATE TABLE AS, before its rows.
     pub fn capture_definition(&mut self, table: &Table, statement: &CreateTableAs) -> Result<()> {
-        if table.materialized.is_none() && !self.is_temporary(table.schema) && self.publishes_ddl()? {
+        if !self.is_temporary(table.schema) && self.publishes_ddl()? {
             self.emit_statement(self.definition_text(table, statement))?;
         }
         Ok(())
@@ -163,14 +163,16 @@ impl DdlTransaction<'_> {
         let eval = self.context.eval;
         let Some(capture) = TableCapture::for_ddl(table, &self.catalog, eval)? else { return Ok(()) };
         self.next_step_at_newest()?;
-        if self.is_empty(table)? {
+        if !computed.is_empty() && self.is_empty(table)? {
             return Ok(());
         }
         let statement = self.statement();
         match table.replica_identity_index() {
             // PostgreSQL does not truncate a table that a foreign key refers to.
             Some((_, key))
-                if !key.iter().any(|at| computed.contains(at)) && !self.catalog.references_into(table).is_empty() =>
+                if !computed.is_empty()
+                    && !key.iter().any(|at| computed.contains(at))
+                    && !self.catalog.references_into(table).is_empty() =>
             {
                 self.for_each_row(table, &key, |_, row| capture.emit_deletion(row, &statement, eval))?;
             }

@@ -5,7 +5,7 @@ use alluvium_catalog::{Catalog, Column, Table};
 use alluvium_syntax::Printer;
 use alluvium_syntax::ast::{
     AlterObject, ColumnAction, ColumnDefinition, Comment, ConstraintKind, CreateTableAs, Ddl, DropObjects, Grant,
-    GrantTarget, Literal, ObjectAddress, ObjectKind, Persistence, QualifiedName, TableAction, TableElement,
+    GrantTarget, Literal, ObjectAddress, ObjectKind, QualifiedName, TableAction, TableElement,
 };
 use alluvium_types::text::{self, quote_identifier};
 
@@ -35,6 +35,8 @@ impl DdlTransaction<'_> {
             let found = before.relation(name.schema(), &name.name, self.context.search_path);
             found.is_some_and(|found| before.is_temporary(found.schema()))
         };
+        let is_like_temporary =
+            |part: &TableElement| matches!(part, TableElement::Like(like) if is_temporary(&like.source));
         let mut statement = statement.clone();
         statement.remove_concurrently();
         match &mut statement {
@@ -44,16 +46,8 @@ impl DdlTransaction<'_> {
             {
                 objects.retain(|object| !matches!(object, ObjectAddress::Name(name) if is_temporary(name)));
             }
-            Ddl::CreateTable(create) => {
-                if create
-                    .elements
-                    .iter()
-                    .any(|part| matches!(part, TableElement::Like(like) if is_temporary(&like.source)))
-                {
-                    return Err(SqlError::unsupported("publishing a table that is created LIKE a temporary table"));
-                }
-                // Every table is logged here.
-                create.persistence = Persistence::Permanent;
+            Ddl::CreateTable(create) if create.elements.iter().any(is_like_temporary) => {
+                return Err(SqlError::unsupported("publishing a table that is created LIKE a temporary table"));
             }
             Ddl::AlterTable(alter) => {
                 for mut action in std::mem::take(&mut alter.actions) {
@@ -101,7 +95,7 @@ impl DdlTransaction<'_> {
         };
         let columns: Vec<String> = table.columns.iter().map(define).collect();
         let mut out = Printer::default();
-        out.text(if table.marks.is_unlogged { "CREATE UNLOGGED TABLE " } else { "CREATE TABLE " });
+        out.text("CREATE ").text_if(table.marks.is_unlogged, "UNLOGGED ").text("TABLE ");
         out.text(&self.catalog.qualified_name(table.schema, &table.name));
         out.text(" (").text(&columns.join(", ")).text(")").parenthesized_clause(" WITH ", &statement.storage.options);
         out.finish()

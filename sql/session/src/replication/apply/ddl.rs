@@ -40,8 +40,9 @@ impl Applier {
         }
         // The tables that other sessions have created meanwhile are committed.
         let committed = runner.context.server.catalogs.committed(runner.context.database)?;
-        for table in after.tables().filter(|table| table.is_publishable() || table.marks.is_unlogged) {
-            if before.table(table.oid).is_none() && committed.table(table.oid).is_none() {
+        for table in after.tables().filter(|table| table.is_publishable()) {
+            if [&before, &committed].iter().all(|other| other.table(table.oid).is_none_or(|old| !old.is_publishable()))
+            {
                 self.worker.with_progress(|rows| rows.put_table(table.oid, Some(Copied::default())))?;
                 self.relations.subscribe(table.oid);
             }
