@@ -54,3 +54,15 @@ groups:
       - alert: DamageFound
         expr: alluvium_pageserver_damaged_objects_total{outcome="found"} > 0
         annotations: {summary: "A page server has found a damaged object"}
+      - alert: ReplicationFailed
+        expr: alluvium_replication_failed == 1
+        for: 2m
+        annotations: {summary: "The {{ $labels.kind }} {{ $labels.name }} of database {{ $labels.database }} has failed"}
+      - alert: SubscriptionBehind
+        expr: alluvium_replication_lag_seconds > 60
+        for: 5m
+        annotations: {summary: "The subscription {{ $labels.name }} is more than a minute behind its source"}
+      - alert: SlotBehind
+        expr: alluvium_replication_retained_bytes > alluvium_replication_safe_bytes
+        for: 5m
+        annotations: {summary: "The slot {{ $labels.name }} retains more than half of the size at which it is lost"}

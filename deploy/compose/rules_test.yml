@@ -24,6 +24,10 @@ tests:
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 0 5 5 0x7}
       - {series: 'alluvium_pageserver_ingested_lsn{branch="1", shard="0"}', values: 3e9x10}
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 2.9e9x10}
+      - {series: 'alluvium_replication_failed{name="shop"}', values: 0x10}
+      - {series: 'alluvium_replication_lag_seconds{name="shop"}', values: 5x10}
+      - {series: 'alluvium_replication_retained_bytes{name="shop"}', values: 40x10}
+      - {series: 'alluvium_replication_safe_bytes{name="shop"}', values: 60x10}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
 
@@ -46,6 +50,10 @@ tests:
       - {series: 'alluvium_pageserver_ingested_lsn{branch="1", shard="0"}', values: 3e9x20}
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 1e9x20}
       - {series: 'alluvium_pageserver_damaged_objects_total{instance="pages1",outcome="found"}', values: _ _ 1x18}
+      - {series: 'alluvium_replication_failed{name="shop"}', values: 1x20}
+      - {series: 'alluvium_replication_lag_seconds{name="shop"}', values: 90x20}
+      - {series: 'alluvium_replication_retained_bytes{name="shop"}', values: 60x20}
+      - {series: 'alluvium_replication_safe_bytes{name="shop"}', values: 40x20}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
@@ -63,3 +71,6 @@ tests:
           - {labels: '{alertname="ObjectStoreBehind"}', value: 1}
           - {labels: '{alertname="ReplicaBehind"}', value: 1}
           - {labels: '{alertname="DamageFound"}', value: 1}
+          - {labels: '{alertname="ReplicationFailed"}', value: 1}
+          - {labels: '{alertname="SubscriptionBehind"}', value: 1}
+          - {labels: '{alertname="SlotBehind"}', value: 1}

@@ -114,6 +114,9 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
 
     let client = connect(&config(primary)).await;
     let pid: i32 = client.query_one("SELECT pg_backend_pid()", &[]).await.expect("it runs").get(0);
+    client.batch_execute("SELECT pg_create_logical_replication_slot('waiting', 'pgoutput')").await.expect("a slot");
+    assert_eq!(ctl.read("replication", "waiting")["flows"][0]["state"], "inactive");
+    client.batch_execute("SELECT pg_drop_replication_slot('waiting')").await.expect("it is dropped");
     ctl.read("sessions", &pid.to_string());
     assert_eq!(ctl.run(&format!("cancel {pid}"))["pid"], pid);
     ctl.run(&format!("terminate {pid}"));

@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod console;
+pub mod flows;
 pub mod node_api;
 pub mod observed;
 pub mod process_metrics;

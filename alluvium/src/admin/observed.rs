@@ -135,6 +135,7 @@ fn answer_now(question: &Question) -> Result<Value, SqlError> {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
             json!(newest.map(|observed| observed.affected(pages)))
         }
+        Question::Flows { branch } => json!(super::flows::of_branch(branch.as_deref())?),
         Question::History { after } => {
             let intervals: Vec<Interval> =
                 HISTORY.lock().after(*after).take(MAX_HISTORY_TIMES).flatten().cloned().collect();

@@ -13,6 +13,7 @@ import { counted, shortName } from "./format.js";
 import { insights, monitoring } from "./insights.js";
 import { nodes, processStatus } from "./nodes.js";
 import { overview } from "./overview.js";
+import { replication } from "./replication.js";
 import { sessions } from "./sessions.js";
 import { storage } from "./storage.js";
 import { tables } from "./tables.js";
@@ -30,6 +31,7 @@ const BRANCH_PAGES = {
   editor: ["SQL editor", editor],
   tables: ["Tables", tables],
   sessions: ["Sessions", sessions],
+  replication: ["Replication", replication],
   insights: ["Query insights", insights],
   monitoring: ["Monitoring", monitoring],
 };

@@ -40,6 +40,7 @@ const ICONS = {
   events: "M3 10a7 7 0 1 0 14 0a7 7 0 1 0-14 0M10 6v4l3 2",
   editor: "M3 4h14v12H3zM6 8l2.5 2L6 12M10.5 12.5H14",
   tables: "M3 4h14v12H3zM3 8h14M3 12h14M8 8v8",
+  replication: "M3 7h13l-3-3M17 13H4l3 3",
   sessions: "M7 7a3 3 0 1 0 6 0a3 3 0 1 0-6 0M4 17q1-5 6-5t6 5",
   insights: "M3 9a6 6 0 1 0 12 0A6 6 0 1 0 3 9M13.5 13.5L17 17M7 11V9M9 11V7M11 11V8",
   monitoring: "M2 10h4l2.5-6l3 12l2.5-6h4",

@@ -95,6 +95,7 @@ pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;
 pub use replication::apply::{Applier, WorkerSession};
+pub use replication::imports::ImportStatus;
 pub use replication::send::{ReplicationReply, Sender};
 pub use replication::subscriptions::progress::OriginProgress;
 pub use replication::subscriptions::{Publisher, RelationName, SubscriptionHost};

@@ -57,6 +57,9 @@ async fn an_operator_walks_through_the_console() {
     let (holder, waiter) = (program.connect().await, program.connect().await);
     let setup = format!("CREATE ROLE app LOGIN PASSWORD 'sesame'; CREATE TABLE \"{MARKUP}\" AS SELECT 0 AS n");
     holder.batch_execute(&setup).await.unwrap();
+    let subscription =
+        format!("CREATE SUBSCRIPTION \"{MARKUP}\" CONNECTION 'host=h' PUBLICATION p WITH (connect = false)");
+    holder.batch_execute(&subscription).await.unwrap();
     holder.batch_execute(&format!("GRANT pg_read_history TO app; GRANT SELECT ON \"{MARKUP}\" TO app")).await.unwrap();
     let update = format!("UPDATE \"{MARKUP}\" SET n = 1");
     holder.batch_execute(&format!("BEGIN; {update}")).await.unwrap();

@@ -43,6 +43,9 @@ def editor(browser):
 def tables_and_insights(browser):
     browser.click("Tables")
     browser.wait_for("main table", f"public.{MARKUP}")
+    browser.click("Replication")
+    browser.wait_for(".flows", MARKUP)
+    browser.wait_for("main table", "disabled")
     browser.click("Query insights")
     browser.wait_for("main table", f'UPDATE "{MARKUP}" SET n = $1')
     browser.wait_for(".legend", "Lock")

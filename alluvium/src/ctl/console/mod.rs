@@ -95,6 +95,8 @@ pub enum ConsoleCommand {
     Storage,
     /// Shows the connection strings of a branch.
     Connection(OfBranch),
+    /// Lists the subscriptions, slots, jobs and imports of a branch, with their lag and errors.
+    Replication(OfBranch),
     /// Lists the sessions of a branch.
     Sessions(OfBranch),
     /// Lists the locks that sessions hold or wait for.
@@ -164,6 +166,7 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), String> {
             api.output.show(&found, print::connection);
             Ok(())
         }
+        ConsoleCommand::Replication(of) => api.show(&of.path("/replication"), print::flows).await,
         ConsoleCommand::Sessions(of) => api.show(&of.path("/sessions"), print::sessions).await,
         ConsoleCommand::Locks(of) => api.show(&of.path("/sessions"), print::locks).await,
         ConsoleCommand::Cancel(session) => {

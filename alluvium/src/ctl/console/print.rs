@@ -37,6 +37,17 @@ pub fn events(found: &Value) {
     table(&["time", "severity", "kind", "message"], list(&found["events"]).iter().rev().map(row));
 }
 
+pub fn flows(found: &Value) {
+    let row = |flow: &Value| {
+        let lag = flow["lagSeconds"].as_f64().map(|seconds| format!("{seconds:.1} s"));
+        let lag = lag.or_else(|| flow.get("retainedBytes").map(size)).unwrap_or_default();
+        let names = ["kind", "database", "name", "state"].map(|field| cell(&flow[field]));
+        names.into_iter().chain([lag, cell(&flow["detail"]), cell(&flow["error"])]).collect()
+    };
+    table(&["kind", "database", "name", "state", "lag", "detail", "error"], list(&found["flows"]).iter().map(row));
+    list(&found["unreachable"]).iter().for_each(|node| eprintln!("compute {} does not answer", cell(node)));
+}
+
 pub fn storage(found: &Value) {
     let branches = list(&found["branches"]);
     let of_branch = |branch: &Value| {

@@ -30,6 +30,7 @@ const FILES: &[(&str, &str)] = &files![
     "overview.js",
     "plan.js",
     "preview.js",
+    "replication.js",
     "sessions.js",
     "storage.js",
     "tables.js",

@@ -59,8 +59,9 @@ pub(super) struct ProcessHealth {
 impl Console {
     pub(super) async fn inspect(&self) -> health::Health {
         let archive = timeout(MONITOR_EVERY, self.backups.archive());
-        let (mut known, archive, damage) = tokio::join!(self.backend.inspect(), archive, self.damage_problems());
-        known.problems.extend(damage);
+        let (mut known, archive, damage, flows) =
+            tokio::join!(self.backend.inspect(), archive, self.damage_problems(), self.flow_problems());
+        known.problems.extend(damage.into_iter().chain(flows));
         // An archive whose state cannot be read is part of the log service's outage.
         if let Ok(Ok(archive)) = archive
             && let Some(reason) = archive.problem

@@ -1,5 +1,5 @@
 //! The console, and the part of the admin API that asks other processes: health, events, sessions, tables, query insights, SQL,
-//! log nodes and shards.
+//! replication, log nodes and shards.
 //!
 //! Data about a branch is in the memory of its computes. This module asks them through a [`Backend`], and keeps a copy of their
 //! [`History`], so that it outlives a failover.
@@ -15,6 +15,7 @@ mod insights;
 mod log;
 mod node;
 mod parameters;
+mod replication;
 mod sessions;
 mod shards;
 mod sql;
@@ -39,6 +40,7 @@ use axum::routing::{delete, get, post, put};
 pub use history::{History, INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
 pub use node::Question;
 use parking_lot::Mutex;
+pub use replication::Flow;
 use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use sql_client::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlStream, SqlTarget};
@@ -87,6 +89,8 @@ pub struct Console {
     /// The last inspection of [`Console::run`], and its time.
     health: Mutex<Option<(Instant, Health)>>,
     damage: Mutex<damage::Lookups>,
+    /// The flows of all branches, once they have been read.
+    flows: Mutex<Option<Vec<Flow>>>,
     /// Since when the write address has taken no connection.
     unreachable_since: Mutex<Option<Instant>>,
     history: Mutex<History>,
@@ -117,6 +121,7 @@ impl Console {
             read_address,
             health: Mutex::default(),
             damage: Mutex::default(),
+            flows: Mutex::default(),
             unreachable_since: Mutex::default(),
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
             copied_until: tokio::sync::Mutex::default(),
@@ -143,6 +148,7 @@ impl Console {
             .route(&branch("sessions"), get(sessions::list_sessions))
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
+            .route(&branch("replication"), get(replication::list_flows))
             .route(&branch("tables"), get(tables::list_tables))
             .route(&branch("damage:repair"), post(damage::repair_damage))
             .route(&branch("insights"), get(insights::get_insights))
@@ -167,7 +173,7 @@ impl Console {
         let copying = async {
             loop {
                 tokio::time::sleep(Duration::from_secs(INTERVAL_SECONDS)).await;
-                self.copy_history().await;
+                tokio::join!(self.copy_history(), self.watch_flows());
             }
         };
         tokio::select! {
@@ -229,6 +235,7 @@ pub fn time_text(time_us: u64) -> String {
     sessions::list_sessions,
     sessions::cancel_statement,
     sessions::terminate_session,
+    replication::list_flows,
     tables::list_tables,
     damage::repair_damage,
     insights::get_insights,

@@ -31,6 +31,8 @@ pub enum Question {
     Tables { branch: String, database: String },
     /// Answered with the [`alluvium_cluster::health::damage::Affected`] relations of some ranges of pages, or null if the branch is not served there.
     Affected { branch: String, pages: Vec<(u64, u64)> },
+    /// Answered with the [`super::Flow`]s of the primary of one branch, or of all primaries there.
+    Flows { branch: Option<String> },
     /// Answered with the first intervals that end after this time (seconds since 1970); an empty list if there are none.
     History { after: u64 },
 }

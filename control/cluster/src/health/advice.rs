@@ -24,6 +24,15 @@ const OF_KINDS: &[(&str, &str)] = &[
         "clock.ahead",
         "Correct the clock of the primary's machine. Until that time has passed, restore by LSN or restore point.",
     ),
+    (
+        "subscription.failed",
+        "Read the error in the view alluvium_subscriptions. The source keeps its log until it is resolved.",
+    ),
+    ("subscription.behind", "Check the primary's CPU usage, and whether the subscription waits for a lock."),
+    ("slot.failed", "Drop the slot, and let its consumer begin again with a new copy."),
+    ("slot.behind", "Start the slot's consumer, or drop the slot if it is no longer needed."),
+    ("job.failed", "Read the error in cron.job_run_details."),
+    ("import.failed", "Read the error with `alluvium ctl import status`, and run the failed command again."),
     ("address.unreachable", "Check the load balancer, and its route to the primary's ports."),
 ];
 

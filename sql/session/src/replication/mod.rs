@@ -1,5 +1,6 @@
 //! Logical replication in sessions.
 
 pub(crate) mod apply;
+pub(crate) mod imports;
 pub(crate) mod send;
 pub(crate) mod subscriptions;

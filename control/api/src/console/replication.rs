@@ -1,0 +1,177 @@
+//! Subscriptions, slots, jobs and imports: over HTTP, as metrics and as problems.
+//!
+//! A token that can only read sees them, so they hold no connection string, command or error message.
+
+use alluvium_cluster::health::Problem;
+use alluvium_cluster::health::events::Severity;
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Answer, Console, Question, Shared};
+use crate::admin::{ErrorBody, Failures, Scope, json};
+
+/// The flows of one kind and branch that are shown. This bounds the series of metrics, too.
+const MAX_FLOWS: usize = 100;
+/// A subscription that is further behind is a problem.
+const MAX_LAG_SECONDS: f64 = 60.0;
+
+/// A subscription, replication slot, scheduled job or import.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Flow {
+    /// `subscription`, `slot`, `job` or `import`.
+    pub kind: String,
+    /// The branch.
+    pub branch: String,
+    /// The database.
+    pub database: String,
+    /// The name.
+    pub name: String,
+    /// The state, such as `streaming`, `inactive` or the step of an import.
+    pub state: String,
+    /// Additional information, such as the progress of a copy or a schedule.
+    pub detail: String,
+    /// For a subscription, the age of the oldest transaction that has arrived and is not applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_seconds: Option<f64>,
+    /// For a slot, the size of the changes that its consumer has not confirmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained_bytes: Option<u64>,
+    /// For a slot, the further size at which it is lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub safe_bytes: Option<u64>,
+    /// A summary of the present error. Its message may quote rows, so only SQL shows that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The flows of data into and out of a branch. A branch whose primary is not running shows none.
+#[derive(Default, Serialize, ToSchema)]
+pub(super) struct Flows {
+    /// Up to 100 of each kind, those with an error first.
+    flows: Vec<Flow>,
+    /// Computes that did not answer.
+    unreachable: Vec<String>,
+}
+
+impl Flow {
+    /// The flows that are shown, out of those of one kind and branch.
+    pub fn shown(flows: impl Iterator<Item = Flow>) -> Vec<Flow> {
+        let mut flows: Vec<Flow> = flows.collect();
+        flows.sort_by_key(|flow| flow.error.is_none());
+        flows.truncate(MAX_FLOWS);
+        flows
+    }
+
+    fn subject(&self) -> [&str; 4] {
+        [&self.branch, &self.kind, &self.database, &self.name].map(String::as_str)
+    }
+
+    fn problem(&self) -> Option<Problem> {
+        let (class, what) = match (&self.error, self.lag_seconds) {
+            (Some(error), _) => ("failed", format!("has failed: {error}")),
+            (_, Some(lag)) if lag > MAX_LAG_SECONDS => ("behind", format!("is {lag:.0} s behind")),
+            _ if self.retained_bytes > self.safe_bytes => ("behind", "retains more than half of its limit".to_owned()),
+            _ => return None,
+        };
+        let Flow { kind, name, database, branch, .. } = self;
+        let message = format!("{kind} {name} of database {database} in branch {branch} {what}");
+        Some(Problem::new(Severity::Warning, &format!("{kind}.{class}"), &self.subject().join("/"), message))
+    }
+
+    /// Sets its gauges or, unless it `exists`, ends their series.
+    fn publish(&self, exists: bool) {
+        let [branch, kind, database, name] = self.subject().map(str::to_owned);
+        let labels = [("branch", branch), ("kind", kind), ("database", database), ("name", name)];
+        for (gauge, value) in [
+            ("alluvium_replication_failed", Some(f64::from(u8::from(self.error.is_some())))),
+            ("alluvium_replication_lag_seconds", self.lag_seconds),
+            ("alluvium_replication_retained_bytes", self.retained_bytes.map(|bytes| bytes as f64)),
+            ("alluvium_replication_safe_bytes", self.safe_bytes.map(|bytes| bytes as f64)),
+        ] {
+            metrics::gauge!(gauge, &labels).set(value.filter(|_| exists).unwrap_or(f64::NAN));
+        }
+        let labels = [&labels[..], &[("state", self.state.clone())][..]].concat();
+        metrics::gauge!("alluvium_replication_state", &labels).set(if exists { 1.0 } else { f64::NAN });
+    }
+}
+
+impl Console {
+    async fn ask_for_flows(&self, branch: Option<String>) -> Result<Flows, ErrorBody> {
+        let (processes, question) = (self.processes().await?, Question::Flows { branch });
+        let asked: Vec<_> = processes.iter().map(|process| self.ask::<Vec<Flow>>(process, &question)).collect();
+        let (answers, mut all) = (join_all(asked).await, Flows::default());
+        for (process, answer) in processes.into_iter().zip(answers) {
+            match answer {
+                Ok(flows) => all.flows.extend(flows),
+                Err(_) => all.unreachable.push(process.name),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Reads the flows of all branches, and publishes their metrics.
+    pub(super) async fn watch_flows(&self) {
+        let Ok(Flows { mut flows, unreachable }) = self.ask_for_flows(None).await else {
+            // Inspections must not wait for the log service a second time.
+            self.flows.lock().get_or_insert_default();
+            return;
+        };
+        let (mut known, mut kept) = (self.flows.lock(), Vec::new());
+        for old in known.take().unwrap_or_default() {
+            // A compute that does not answer has not solved its problems.
+            if !unreachable.is_empty() && !flows.iter().any(|new| new.branch == old.branch) {
+                kept.push(old);
+            } else if !flows.iter().any(|new| new.subject() == old.subject() && new.state == old.state) {
+                old.publish(false);
+            }
+        }
+        flows.append(&mut kept);
+        flows.iter().for_each(|flow| flow.publish(true));
+        *known = Some(flows);
+    }
+
+    /// The problems of the flows that were read last.
+    pub(super) async fn flow_problems(&self) -> Vec<Problem> {
+        let is_unknown = self.flows.lock().is_none();
+        if is_unknown {
+            self.watch_flows().await;
+        }
+        self.flows.lock().iter().flatten().filter_map(Flow::problem).collect()
+    }
+}
+
+/// Lists the subscriptions, replication slots, scheduled jobs and imports of a branch, with their lag and errors.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/replication",
+    params(("cluster" = String, Path), ("branch" = String, Path)), responses((status = 200, body = Flows), Failures))]
+pub(super) async fn list_flows(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Answer {
+    let branch = console.branch(&headers, Scope::Read, &path).await?;
+    Ok(json(&console.ask_for_flows(Some(branch)).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_flow_is_among_those_that_are_shown() {
+        let flow = |number| Flow { error: (number == MAX_FLOWS).then(String::new), ..Flow::default() };
+        let shown = Flow::shown((0..=MAX_FLOWS).map(flow));
+        assert!(shown.len() == MAX_FLOWS && shown[0].error.is_some());
+    }
+
+    #[test]
+    fn a_flow_that_is_far_behind_is_a_problem() {
+        let slot = |bytes| Flow { retained_bytes: Some(bytes), safe_bytes: Some(100 - bytes), ..Flow::default() };
+        let subscription = |lag| Flow { lag_seconds: Some(lag), ..Flow::default() };
+        let flows = [slot(50), slot(51), subscription(60.0), subscription(61.0)];
+        assert_eq!(flows.map(|flow| flow.problem().is_some()), [false, true, false, true]);
+    }
+}
