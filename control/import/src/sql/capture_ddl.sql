@@ -1,0 +1,209 @@
+-- Lets PostgreSQL 14 or later publish its DDL as rows of alluvium.ddl. Run it as a superuser; DROP SCHEMA alluvium CASCADE undoes it.
+-- A statement that a subscriber could not repeat is recorded as a comment with the reason, which stops the subscription.
+CREATE SCHEMA alluvium;
+CREATE TABLE alluvium.ddl (role text, settings text, statement text);
+-- The triggers run with the rights of each statement's role, which can record statements only in its own name.
+ALTER TABLE alluvium.ddl REPLICA IDENTITY FULL, ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own_role ON alluvium.ddl FOR INSERT WITH CHECK (role = current_user);
+
+-- The statements of a query string that fire event triggers. NULL if counting their events would not tell which one is running.
+CREATE FUNCTION alluvium.statements(query text) RETURNS text[] LANGUAGE plpgsql STRICT AS $body$
+DECLARE
+    statements text[] := '{}';
+    tokens text[] := '{}';  -- of the present statement
+    words text[] := '{}';   -- the same without quoted parts, comments and spaces
+    token text; previous text := ''; outline text;
+    closer text;            -- the token that ends the present quotation or comment
+    comments int := 0; blocks int := 0;
+    has_escapes bool; is_escaped bool := false; loses_count bool := false;
+BEGIN
+    FOR token IN SELECT (regexp_matches(query || E'\n;', '--|/\*|\*/|\$(?:[[:alpha:]_]\w*)?\$|\w+| +|.', 'g'))[1] LOOP
+        IF is_escaped THEN
+            is_escaped := false;
+        ELSIF closer = '*/' THEN
+            comments := comments + CASE token WHEN '/*' THEN 1 WHEN '*/' THEN -1 ELSE 0 END;
+            closer := CASE WHEN comments > 0 THEN closer END;
+        ELSIF closer IS NOT NULL THEN
+            is_escaped := closer = '''' AND has_escapes AND token = E'\\';
+            closer := nullif(closer, token);
+        ELSIF token = '--' THEN
+            closer := E'\n';
+        ELSIF token = '/*' THEN
+            closer := '*/'; comments := 1;
+        ELSIF token IN ('''', '"') OR token LIKE '$%$' AND previous !~ '^\w' THEN
+            closer := token; words := words || '?'::text;
+            has_escapes := lower(previous) = 'e' OR previous = '''' AND has_escapes;
+        ELSIF token = ';' AND blocks = 0 THEN
+            outline := array_to_string(words, ' ') || ' ';
+            loses_count := loses_count OR outline ~ '^(rollback|abort|reset all|explain) ';
+            IF outline ~ '^(create|alter|drop|comment|refresh|import|security|(grant|revoke) .* on) '
+                    AND outline !~ '^(\w+|comment on) (role|user(?! mapping)|group|database|tablespace|event trigger|system) '
+                    AND outline !~ '^(grant|revoke|security) .* on (database|tablespace|parameter|role) (?!to |from |[.,])'
+                OR outline ~ '^(select|with) .*(?<! insert| merge) into '
+            THEN
+                statements := statements || rtrim(array_to_string(tokens, ''), E' \n');
+            END IF;
+            tokens := '{}'; words := '{}';
+        ELSIF token !~ '^\s' THEN
+            blocks := blocks + CASE
+                WHEN lower(token) = 'atomic' AND words[cardinality(words)] = 'begin' OR lower(token) = 'case' AND blocks > 0 THEN 1
+                WHEN lower(token) = 'end' AND blocks > 0 THEN -1 ELSE 0 END;
+            words := words || lower(token);
+        END IF;
+        IF cardinality(words) > 0 THEN
+            tokens := tokens || token;
+        END IF;
+        previous := token;
+    END LOOP;
+    RETURN CASE WHEN closer IS NULL AND blocks = 0 AND NOT (loses_count AND cardinality(statements) > 1) THEN statements END;
+END $body$;
+
+-- The running statement, or NULL. It must be called once for each. `context` is the call stack beneath the event trigger.
+CREATE FUNCTION alluvium.running_statement(context text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    query text := extract(epoch FROM statement_timestamp()) || ' ' || hashtextextended(current_query(), 0);
+    remaining text[];
+BEGIN
+    IF context IS NOT NULL THEN
+        remaining := alluvium.statements(substring(context FROM '^SQL statement "(.*?)"\nPL/pgSQL function '));
+        RETURN CASE WHEN cardinality(remaining) = 1 THEN remaining[1] END;
+    END IF;
+    IF current_setting('alluvium_ddl.query', true) = query THEN
+        remaining := nullif(current_setting('alluvium_ddl.remaining'), '');
+    ELSE
+        remaining := alluvium.statements(current_query());
+    END IF;
+    PERFORM set_config('alluvium_ddl.query', query, false), set_config('alluvium_ddl.remaining', remaining[2:]::text, false);
+    RETURN remaining[1];
+END $$;
+
+-- Replaces a note that one event leaves for a later one, and returns the former note.
+CREATE FUNCTION alluvium.swap(name text, note text DEFAULT '') RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    former text := nullif(current_setting('alluvium_ddl.' || name, true), '');
+BEGIN
+    PERFORM set_config('alluvium_ddl.' || name, note, true);
+    RETURN former;
+END $$;
+
+-- Statements that give new columns the values which their stable defaults had here. `known` has the columns that are not new.
+CREATE FUNCTION alluvium.pinned_defaults(known text[]) RETURNS SETOF text LANGUAGE sql AS $$
+    SELECT DISTINCT format('ALTER TABLE %s ALTER %I TYPE %s%s USING (%L::text[])[1]::%3$s', c.objid::regclass, a.attname,
+        format_type(a.atttypid, a.atttypmod), ' COLLATE ' || nullif(a.attcollation, t.typcollation)::regcollation, a.attmissingval::text)
+    FROM pg_event_trigger_ddl_commands() c
+    JOIN pg_attribute a ON a.attrelid = c.objid OR a.attrelid IN (SELECT relid FROM pg_partition_tree(c.objid))
+    JOIN pg_type t ON t.oid = a.atttypid
+    LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
+    WHERE c.object_type = 'table' AND a.atthasmissing AND age(a.xmin) <= 0 AND a.attrelid || '.' || a.attnum <> ALL (known)
+        AND (d.oid IS NULL OR d.adbin::text ~ 'SQLVALUEFUNCTION|COERCEVIAIO' OR EXISTS (
+            SELECT FROM regexp_matches(d.adbin::text, 'funcid (\d+)', 'g') called JOIN pg_proc p ON p.oid = called[1]::oid
+            WHERE p.provolatile <> 'i'))
+$$;
+
+-- Whether a statement that has rewritten a table, for the reasons of pg_event_trigger_table_rewrite_reason, may compute other rows elsewhere.
+CREATE FUNCTION alluvium.is_unrepeatable(statement text, reasons int) RETURNS bool LANGUAGE sql STRICT AS $$
+    SELECT reasons & 1 <> 0 OR reasons & 2 <> 0 AND statement !~* '\mstored\M'
+        OR statement ~* '\m(current_(date|time|timestamp)|localtime(stamp)?|session_user|(big|small)?serial\d?|as\s+identity)\M'
+        OR EXISTS (
+            SELECT FROM regexp_matches(statement, '(\w+)"?\s*\(', 'g') called JOIN pg_proc p ON p.proname IN (called[1], lower(called[1]))
+            GROUP BY p.proname HAVING bool_and(p.provolatile <> 'i'))
+$$;
+
+-- Records the statement of an event.
+CREATE FUNCTION alluvium.record(tag text, context text, settings jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    statement text := alluvium.running_statement(context);
+    has_dropped bool := alluvium.swap('dropped') IS NOT NULL;
+    rewritten int := alluvium.swap('rewritten');
+    known text[] := alluvium.swap('columns');
+    is_unlogged bool; obstacle text;
+BEGIN
+    IF tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN
+        IF statement ~* '^(create|.*\minto)\s+((local\s+|global\s+)?temp(orary)?\s|(table\s+)?pg_temp\.)' THEN
+            RETURN;
+        END IF;
+        is_unlogged := statement ~* '^(create|.*\minto)\s+unlogged\s';
+    ELSIF tag ~ 'PUBLICATION|SUBSCRIPTION' OR NOT has_dropped AND tag <> 'DROP OWNED' AND NOT EXISTS (
+        SELECT FROM pg_event_trigger_ddl_commands() WHERE object_type NOT IN ('publication', 'subscription')
+            AND coalesce(object_identity, '') !~ '(^| )(pg_temp(_\d+)?|alluvium|alluvium_import)(\.|$)')
+    THEN
+        RETURN;
+    ELSE
+        is_unlogged := tag ~ ' TABLE$' AND EXISTS (
+            SELECT FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid WHERE c.relpersistence = 'u');
+    END IF;
+    obstacle := CASE
+        WHEN tag ~ 'USER MAPPING|SERVER|FOREIGN' THEN 'it may hold credentials'
+        WHEN statement IS NULL OR tag <> 'SELECT INTO' AND statement NOT ILIKE split_part(tag, ' ', 1) || '%' THEN 'its text is unknown'
+        WHEN is_unlogged THEN 'the rows of an unlogged table are not published'
+        WHEN alluvium.is_unrepeatable(statement, rewritten) THEN 'it has rewritten a table with values that cannot be computed again' END;
+    IF obstacle IS NOT NULL THEN
+        RAISE WARNING 'this % stops the replication to Alluvium: %', tag, obstacle;
+        statement := format('-- %s: %s', tag, obstacle);
+    END IF;
+    INSERT INTO alluvium.ddl VALUES (current_user, settings, statement);
+    IF known IS NOT NULL AND statement ~* '\madd\M' THEN
+        INSERT INTO alluvium.ddl SELECT current_user, settings, alluvium.pinned_defaults(known);
+    END IF;
+END $$;
+
+CREATE FUNCTION alluvium.handle(event text, tag text, stack text, path name[], conforming text) RETURNS void LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET row_security = on AS $$
+DECLARE
+    is_extension bool := tag IN ('CREATE EXTENSION', 'ALTER EXTENSION');
+    is_start bool := event = 'ddl_command_start';
+    settings jsonb; keyless regclass;
+BEGIN
+    IF is_extension AND event LIKE 'ddl%' THEN
+        PERFORM alluvium.swap('extension', CASE WHEN is_start THEN 'running' ELSE '' END);
+    END IF;
+    IF current_setting('alluvium_ddl.extension', true) = 'running' OR tag = 'REINDEX' THEN
+        RETURN;
+    ELSIF event = 'sql_drop' THEN
+        PERFORM alluvium.swap('dropped', 'some') FROM pg_event_trigger_dropped_objects()
+        WHERE original AND NOT is_temporary AND object_identity !~ '(^| )(pg_temp(_\d+)?|alluvium|alluvium_import)(\.|$)';
+    ELSIF event = 'table_rewrite' THEN
+        PERFORM alluvium.swap('rewritten', pg_event_trigger_table_rewrite_reason()::text)
+        WHERE pg_relation_size(pg_event_trigger_table_rewrite_oid()) > 0;
+    ELSIF is_start AND tag = 'ALTER TABLE' THEN
+        PERFORM alluvium.swap('columns', ARRAY(SELECT attrelid || '.' || attnum FROM pg_attribute WHERE atthasmissing)::text);
+    -- A table must be defined before its rows.
+    ELSIF is_start = (tag IN ('CREATE TABLE AS', 'SELECT INTO')) THEN
+        SELECT jsonb_object_agg(name, current_setting(name)) || jsonb_build_object('standard_conforming_strings', conforming,
+            'search_path', array_to_string(ARRAY(SELECT quote_ident(part) FROM unnest(path) part WHERE part !~ '^pg_temp'), ', '))
+        INTO settings FROM unnest(ARRAY['DateStyle', 'IntervalStyle', 'TimeZone', 'array_nulls', 'bytea_output',
+            'default_text_search_config', 'extra_float_digits', 'transform_null_equals']) name;
+        PERFORM alluvium.record(tag, substring(stack FROM '\n(.*)'), settings);
+    END IF;
+    -- A published table without a replica identity would refuse UPDATE and DELETE.
+    IF event = 'ddl_command_end' AND tag ~ 'TABLE|SELECT INTO|CREATE SCHEMA' THEN
+        FOR keyless IN SELECT DISTINCT c.oid FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid
+            WHERE (c.relkind, c.relpersistence, c.relreplident) = ('r', 'p', 'd') AND pg_get_replica_identity_index(c.oid) IS NULL
+                AND pg_has_role(c.relowner, 'USAGE')
+        LOOP
+            EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', keyless);
+        END LOOP;
+    END IF;
+END $$;
+
+-- It runs under the statement's settings, so all its names are qualified.
+CREATE FUNCTION alluvium.capture_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$
+DECLARE
+    stack pg_catalog.text;
+BEGIN
+    GET DIAGNOSTICS stack = PG_CONTEXT;
+    PERFORM alluvium.handle(TG_EVENT, TG_TAG, stack, pg_catalog.current_schemas(false), pg_catalog.current_setting('standard_conforming_strings'));
+END $$;
+
+GRANT USAGE ON SCHEMA alluvium TO PUBLIC;
+GRANT INSERT ON alluvium.ddl TO PUBLIC;
+GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA alluvium TO PUBLIC;
+CREATE EVENT TRIGGER alluvium_ddl_start ON ddl_command_start EXECUTE FUNCTION alluvium.capture_ddl();
+CREATE EVENT TRIGGER alluvium_ddl_drop ON sql_drop EXECUTE FUNCTION alluvium.capture_ddl();
+CREATE EVENT TRIGGER alluvium_ddl_rewrite ON table_rewrite EXECUTE FUNCTION alluvium.capture_ddl();
+CREATE EVENT TRIGGER alluvium_ddl_end ON ddl_command_end EXECUTE FUNCTION alluvium.capture_ddl();
+-- Some migrations set session_replication_role.
+ALTER EVENT TRIGGER alluvium_ddl_start ENABLE ALWAYS;
+ALTER EVENT TRIGGER alluvium_ddl_drop ENABLE ALWAYS;
+ALTER EVENT TRIGGER alluvium_ddl_rewrite ENABLE ALWAYS;
+ALTER EVENT TRIGGER alluvium_ddl_end ENABLE ALWAYS;
