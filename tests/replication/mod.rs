@@ -3,8 +3,11 @@
 //! The peer is Debian's PostgreSQL 15, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
 
 mod capture;
+mod ddl;
 mod import;
 mod ingest;
+mod monitoring;
+mod regions;
 mod sending;
 mod subscriptions;
 

@@ -1,0 +1,135 @@
+//! DDL in the stream: migrations beside a writer leave the same schema and rows on both sides.
+
+use std::net::SocketAddr;
+use std::process::Stdio;
+
+use super::{connection_string, error_of, peer_programs, run, start_peer, wait_for_rows, wait_until_equal};
+use crate::harness::Program;
+use crate::harness::tools::{client_program, succeeded};
+
+const CAPTURE: &str = include_str!("../../../control/import/src/sql/capture_ddl.sql");
+const EXECUTE: &str = include_str!("../../../control/import/src/sql/execute_ddl.sql");
+
+const SCHEMA: &str = "
+    CREATE ROLE migrator; GRANT CREATE ON DATABASE postgres TO migrator; GRANT CREATE ON SCHEMA public TO migrator;
+    CREATE TABLE account (id bigserial PRIMARY KEY, balance int); ALTER TABLE account OWNER TO migrator;
+    CREATE TABLE done ()";
+const PUBLICATION: &str = "CREATE PUBLICATION p FOR ALL TABLES WITH (ddl)";
+const WRITER: &str = "DO $$ BEGIN WHILE NOT EXISTS (TABLE done) LOOP
+    INSERT INTO account (balance) VALUES (0); UPDATE account SET balance = balance + 1 WHERE id = 1; COMMIT; PERFORM pg_sleep(0.005);
+    END LOOP; END $$";
+/// Statements that only Alluvium can publish. A foreign key refers to `account`.
+const REWRITES: &str = "
+    ALTER TABLE account ADD token uuid NOT NULL DEFAULT gen_random_uuid();
+    ALTER TABLE \"Audit\".sample ADD number serial PRIMARY KEY, ALTER weight TYPE int USING random() * 1000;
+    CREATE TEMP TABLE scratch AS SELECT 1 AS n;
+    CREATE TABLE kept AS TABLE scratch;
+    CREATE UNLOGGED TABLE late AS TABLE scratch;
+    ALTER TABLE late SET LOGGED;
+    CREATE TABLE doomed ();
+    DROP TABLE scratch, doomed;";
+
+fn subscribe(source: SocketAddr, target: SocketAddr, options: &str) {
+    run(target, &format!("CREATE SUBSCRIPTION s CONNECTION '{}' PUBLICATION p {options}", connection_string(source)));
+    wait_for_rows(target, "SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r'", "0");
+}
+
+fn schema_dump(address: SocketAddr) -> Vec<String> {
+    let mut dump = std::process::Command::new(peer_programs().join("pg_dump"));
+    dump.args(["-s", "-n", "public", "-n", "\"Audit\"", "--no-publications", "--no-subscriptions"]);
+    let text = succeeded("pg_dump", dump.arg(connection_string(address)).output().expect("it starts"));
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with(['-', '\\'])).map(String::from).collect()
+}
+
+/// Runs the migrations and then `more` at the source, and compares both sides.
+fn migrate(source: SocketAddr, target: SocketAddr, more: &str) {
+    run(source, "INSERT INTO account (balance) SELECT generate_series(1, 50)");
+    let writer = client_program("psql", source).args(["-Xqc", WRITER]).stdin(Stdio::null()).spawn();
+    wait_for_rows(source, "SELECT count(*) > 50 FROM account", "t");
+    run(source, include_str!("migrations.sql"));
+    run(source, &format!("{more} INSERT INTO done DEFAULT VALUES"));
+    assert!(writer.expect("it starts").wait().expect("it ends").success());
+    wait_until_equal(source, target, &["done"]);
+    let tables = "SELECT oid::regclass FROM pg_class
+        WHERE relkind IN ('r', 'm') AND relnamespace IN ('public'::regnamespace, '\"Audit\"'::regnamespace)";
+    wait_until_equal(source, target, &Vec::from_iter(run(source, tables).lines()));
+    assert_eq!(schema_dump(target), schema_dump(source));
+}
+
+#[test]
+fn migrations_reach_alluvium_once_it_accepts_them() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let programs = ["source", "target"].map(|name| Program::start(&directory.path().join(name)));
+    let (source, target) = (programs[0].address, programs[1].address);
+    run(source, &format!("{SCHEMA}; {PUBLICATION}"));
+    run(target, SCHEMA);
+    subscribe(source, target, "WITH (copy_jobs = 1)");
+    run(source, "CREATE VIEW early AS SELECT 1 AS one");
+    wait_for_rows(target, "SELECT error_message FROM alluvium_subscriptions", "subscription \"s\" does not accept DDL");
+    run(target, "ALTER SUBSCRIPTION s SET (ddl_role = postgres)");
+    assert_eq!(run(target, "SELECT origin, copy_jobs, ddl_role FROM alluvium_subscriptions"), "any|1|postgres");
+    migrate(source, target, REWRITES);
+}
+
+#[test]
+fn migrations_reach_postgres() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (source, target) = (Program::start(directory.path()), start_peer());
+    run(source.address, &format!("{SCHEMA}; {PUBLICATION}"));
+    run(target.address, &format!("{SCHEMA};\n{EXECUTE}"));
+    subscribe(source.address, target.address, "");
+    migrate(source.address, target.address, REWRITES);
+}
+
+#[test]
+fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (peer, program) = (start_peer(), Program::start(directory.path()));
+    let (source, target) = (peer.address, program.address);
+    run(source, &format!("{SCHEMA};\n{CAPTURE} CREATE PUBLICATION p FOR ALL TABLES"));
+    run(target, SCHEMA);
+    subscribe(source, target, "WITH (ddl_role = postgres)");
+    migrate(source, target, "ALTER ROLE migrator PASSWORD 'sesame'\\; CREATE TABLE last ();");
+    assert_eq!(run(source, "SELECT count(*) FROM alluvium.ddl WHERE statement ~ 'sesame'"), "0");
+    assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("42501"));
+    for (statement, reason) in [
+        ("DO $$ BEGIN EXECUTE 'CREATE SCHEMA a; CREATE SCHEMA b'; END $$", "text is unknown"),
+        ("ALTER TABLE account ADD luck float DEFAULT random()", "cannot be computed again"),
+    ] {
+        run(source, &format!("SET client_min_messages = error; {statement}"));
+        wait_for_rows(target, &format!("SELECT error_detail ~ '{reason}' FROM alluvium_subscriptions"), "t");
+        run(
+            target,
+            "SELECT error_lsn FROM alluvium_subscriptions \\gset\nALTER SUBSCRIPTION s SKIP (lsn = :'error_lsn')",
+        );
+    }
+}
+
+#[test]
+fn only_statements_about_permanent_objects_of_the_database_are_published() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let address = program.address;
+    run(address, &format!("{PUBLICATION}; SELECT pg_create_logical_replication_slot('seen', 'test_decoding')"));
+    run(
+        address,
+        "SET client_min_messages = error;
+         CREATE ROLE r PASSWORD 'sesame'; CREATE PUBLICATION plain FOR ALL TABLES; COMMENT ON PUBLICATION plain IS 'rows';
+         CREATE SUBSCRIPTION s CONNECTION 'host=h password=sesame' PUBLICATION p WITH (connect = false);
+         CREATE TEMP TABLE t (n int); CREATE INDEX ON t (n); COMMENT ON TABLE t IS 'brief'; DROP TABLE IF EXISTS absent;
+         ALTER TABLE alluvium.ddl DROP CONSTRAINT is_empty; INSERT INTO alluvium.ddl VALUES ('postgres', '{}', 'forged');
+         CREATE SCHEMA s AUTHORIZATION SESSION_USER",
+    );
+    let changes = "SELECT split_part(data, 'statement[text]:', 2) FROM pg_logical_slot_get_changes('seen', NULL, NULL)";
+    assert_eq!(run(address, &format!("{changes} WHERE data ~ '^table'")), "'CREATE SCHEMA s AUTHORIZATION postgres'");
+    let covered =
+        "SELECT pubname, ddl, tablename FROM alluvium_publications LEFT JOIN pg_publication_tables USING (pubname)";
+    assert_eq!(run(address, &format!("{covered} ORDER BY 1")), "p|t|ddl\nplain|f|");
+    for (script, code) in [
+        ("DROP TABLE alluvium.ddl", "55000"),
+        ("ALTER PUBLICATION p SET (publish = 'insert')", "22023"),
+        ("CREATE TEMP TABLE t (n int); CREATE TABLE copy (LIKE t)", "0A000"),
+    ] {
+        assert!(error_of(address, script).contains(code), "{script}");
+    }
+}
