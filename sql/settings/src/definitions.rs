@@ -92,6 +92,12 @@ const OWN: &[Definition] = &[
         "alluvium.max_lag",
         "Maximum replication lag on a read replica; transactions fail beyond it. 0 disables the limit.",
     ),
+    superuser(user(
+        "alluvium.publish_ddl",
+        Kind::Bool,
+        "on",
+        "Whether publications with the option `ddl` get the session's statements.",
+    )),
     user(
         "alluvium.read_after",
         Kind::Lsn,

@@ -118,6 +118,7 @@ fn only_statements_about_permanent_objects_of_the_database_are_published() {
          CREATE SUBSCRIPTION s CONNECTION 'host=h password=sesame' PUBLICATION p WITH (connect = false);
          CREATE TEMP TABLE t (n int); CREATE INDEX ON t (n); COMMENT ON TABLE t IS 'brief'; DROP TABLE IF EXISTS absent;
          ALTER TABLE alluvium.ddl DROP CONSTRAINT is_empty; INSERT INTO alluvium.ddl VALUES ('postgres', '{}', 'forged');
+         SET alluvium.publish_ddl = off; CREATE SCHEMA own; RESET alluvium.publish_ddl;
          CREATE SCHEMA s AUTHORIZATION SESSION_USER",
     );
     let changes = "SELECT split_part(data, 'statement[text]:', 2) FROM pg_logical_slot_get_changes('seen', NULL, NULL)";

@@ -137,7 +137,8 @@ impl DdlTransaction<'_> {
         transaction.interrupt().suspension.forbid();
         transaction.lock_table(key, TableLockMode::RowExclusive, WaitPolicy::Block)?;
         self.refresh()?;
-        Ok(self.catalog.publishes_ddl())
+        Ok(self.catalog.publishes_ddl()
+            && self.context.eval.session.system_information().setting("alluvium.publish_ddl")? == "on")
     }
 
     fn emit_statement(&self, statement: String) -> Result<()> {
