@@ -45,6 +45,9 @@ pub struct ImportArguments {
     /// Continue after the changes of the source's schema have been repeated at the target.
     #[arg(long, conflicts_with = "check")]
     accept_schema: bool,
+    /// Replicate schema changes, also on the way back. It needs a superuser at the source, and each server must trust the other.
+    #[arg(long)]
+    follow_ddl: bool,
     /// Keywords in which Alluvium's connection to the source differs from --from, such as "host=10.0.0.5 port=5432".
     #[arg(long)]
     source_route: Option<String>,
@@ -54,7 +57,8 @@ pub struct ImportArguments {
 }
 
 /// The options that have no meaning for a subcommand.
-const START_OPTIONS: [&str; 6] = ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "source_route"];
+const START_OPTIONS: [&str; 7] =
+    ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "follow_ddl", "source_route"];
 
 #[derive(Clone, Copy, ValueEnum)]
 enum UnkeyedArgument {
@@ -182,6 +186,7 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
         }),
         skips_unsupported: arguments.skip_unsupported,
         accepts_schema: arguments.accept_schema,
+        follows_ddl: arguments.follow_ddl,
         source_route: arguments.source_route.unwrap_or_default(),
     };
     match arguments.command {

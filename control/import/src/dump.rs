@@ -33,7 +33,7 @@ impl Definition {
 }
 
 /// Runs `pg_dump` for a source of a major version. The objects of the import itself are left out.
-pub(crate) fn read(source: &Address, version: u32) -> Result<Vec<Definition>> {
+pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<Vec<Definition>> {
     let options = format!("{} -c standard_conforming_strings=on", source.get("options").unwrap_or_default());
     let mut command = Command::new("pg_dump");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
@@ -41,6 +41,7 @@ pub(crate) fn read(source: &Address, version: u32) -> Result<Vec<Definition>> {
     }
     command
         .args(["--schema-only", "--no-tablespaces", "--no-publications", "--no-subscriptions", "--no-password"])
+        .args(follows_ddl.then_some("--exclude-schema=alluvium"))
         .args(["--encoding=UTF8", "--lock-wait-timeout=60000", "--exclude-schema=alluvium_import", "--dbname"])
         .arg(source.with("password", "").with("options", &options).for_libpq())
         .env("PGPASSWORD", source.get("password").unwrap_or_default());
@@ -54,6 +55,7 @@ pub(crate) fn read(source: &Address, version: u32) -> Result<Vec<Definition>> {
         str::from_utf8(&output.stdout).ok().and_then(split).ok_or_else(|| failed("unexpected output"))?;
     let own = format!(" {}", fence::TRIGGER);
     definitions.retain(|definition| !(definition.kind == "TRIGGER" && definition.label.ends_with(&own)));
+    definitions.retain(|definition| !(follows_ddl && definition.label.starts_with("EVENT TRIGGER alluvium_ddl_")));
     Ok(definitions)
 }
 

@@ -17,6 +17,7 @@
 
 mod address;
 mod commands;
+mod ddl;
 mod dump;
 mod fence;
 mod jobs;

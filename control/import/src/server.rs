@@ -89,6 +89,8 @@ impl Server {
         if is_alluvium && !server.is_replica {
             return Err(failure("the role at the target must be a superuser"));
         }
+        // Each side has a fence of its own.
+        server.run("SET alluvium.publish_ddl = off")?;
         Ok(server)
     }
 

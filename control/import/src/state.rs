@@ -72,6 +72,8 @@ pub(crate) struct Plan {
     pub globals: BTreeMap<String, Applied>,
     /// Whether the source follows the target after the cutover.
     pub has_way_back: bool,
+    /// Whether the streams carry DDL, in both directions.
+    pub follows_ddl: bool,
 }
 
 /// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.

@@ -20,6 +20,7 @@ pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error
 pub(crate) struct Stream<'a> {
     pub context: &'a Context,
     pub name: String,
+    pub carries_ddl: bool,
     pub from: &'a mut Server,
     pub to: &'a mut Server,
 }
@@ -40,11 +41,15 @@ impl Watch {
 
 impl Stream<'_> {
     /// Creates the publication, unless it exists. It lists its tables, because FOR ALL TABLES needs a superuser, and would make
-    /// updates of a table without a replica identity fail.
+    /// updates of a table without a replica identity fail. A stream that carries DDL has all tables.
     pub fn publish(&mut self, tables: &BTreeSet<String>) -> Result<()> {
         let name = &self.name;
         if self.from.exists(&format!("SELECT 1 FROM pg_publication WHERE pubname = '{name}'"))? {
             return Ok(());
+        }
+        if self.carries_ddl {
+            let options = if self.from.side == Side::Target { "WITH (ddl)" } else { "" };
+            return self.from.run(&format!("CREATE PUBLICATION {name} FOR ALL TABLES {options}"));
         }
         let list = tables.iter().map(|table| format!("ONLY {table}")).collect::<Vec<_>>().join(", ");
         self.from.run(&format!("CREATE PUBLICATION {name} {} {list}", if list.is_empty() { "" } else { "FOR TABLE" }))

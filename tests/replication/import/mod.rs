@@ -1,6 +1,7 @@
 //! `alluvium ctl import`, from database `postgres` of a peer.
 
 mod check;
+mod ddl;
 mod globals;
 mod load;
 mod moves;

@@ -8,7 +8,7 @@ use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
 use crate::layout::{SourceTable, with_relations};
 use crate::server::{Server, Side};
 use crate::state::{Plan, Registry};
-use crate::{Context, StartOptions, Unkeyed, dump, failure, jobs, roles, schema};
+use crate::{Context, StartOptions, Unkeyed, ddl, dump, failure, jobs, roles, schema};
 
 /// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
@@ -81,7 +81,7 @@ impl<'a> Check<'a> {
         context.say("checking the source, and trying its schema");
         let mut source = Server::connect(Side::Source, &context.source, &context.interrupt)?;
         let (source_identity, skips_large_objects) = (source.value(SOURCE_IDENTITY)?, source.exists(LARGE_OBJECTS)?);
-        let plan = Plan { source_identity, skips_large_objects, ..Plan::default() };
+        let plan = Plan { source_identity, skips_large_objects, follows_ddl: options.follows_ddl, ..Plan::default() };
         let mut check = Self { context, options, source, findings: Vec::new(), plan, estimated_rows: 0 };
         check.catalogs()?;
         check.replication()?;
@@ -93,6 +93,9 @@ impl<'a> Check<'a> {
         let tried = check.create_scratch(&mut registry.server, &scratch, &locale).and_then(|()| check.schema(&scratch));
         tried.and(registry.server.run(&drop_scratch))?;
         check.tables()?;
+        if options.follows_ddl {
+            check.following_ddl()?;
+        }
         check.findings.sort_by_key(|finding| finding.level);
         Ok(check)
     }
@@ -207,7 +210,7 @@ impl<'a> Check<'a> {
         if let Err(error) = schema::attempt(&mut scratch, &subscribe)? {
             self.add(Level::Error, "route to the source", &format!("{}; see --source-route", error.message()));
         }
-        match dump::read(&context.source, self.source.version) {
+        match dump::read(&context.source, self.source.version, false) {
             Ok(dumped) => {
                 definitions.extend(dumped);
                 definitions.extend(jobs::read(&mut self.source)?);
@@ -218,6 +221,26 @@ impl<'a> Check<'a> {
             Err(error) => self.add(Level::Error, "schema", error.message()),
         }
         scratch.run("ROLLBACK")
+    }
+
+    fn following_ddl(&mut self) -> Result<()> {
+        if self.source.value::<String>("SHOW is_superuser")? != "on" {
+            self.add(Level::Error, "--follow-ddl", "needs a superuser at the source");
+        }
+        if ddl::has_schema(&mut self.source)? {
+            self.add(Level::Error, "--follow-ddl", "needs the name of the source's schema alluvium");
+        }
+        for extension in self.source.names("SELECT extname FROM pg_extension WHERE extconfig IS NOT NULL")? {
+            self.add(Level::Error, &extension, "has tables of its own, which --follow-ddl would publish");
+        }
+        let logged = self.source.names(&with_relations("SELECT name FROM relations WHERE relpersistence = 'p'"))?;
+        for SourceTable { name, obstacle, missing_identity, .. } in SourceTable::read(&mut self.source)? {
+            let is_unkeyed = missing_identity.is_some() && !self.plan.identities.contains_key(&name);
+            if logged.contains(&name) && (obstacle.is_some() || is_unkeyed || self.plan.left_out.contains(&name)) {
+                self.add(Level::Error, &name, "must be streamed, because --follow-ddl publishes all tables");
+            }
+        }
+        Ok(())
     }
 
     fn tables(&mut self) -> Result<()> {

@@ -13,7 +13,7 @@ use crate::dump::{self, Definition};
 use crate::server::{Server, Side};
 use crate::state::State;
 use crate::stream::Stream;
-use crate::{Context, failure, roles};
+use crate::{Context, Step, failure, roles};
 
 const SOURCE_IDENTITY: &str =
     "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
@@ -40,7 +40,13 @@ impl<'a> Import<'a> {
             Side::Source => (&mut self.source, &mut self.target),
             Side::Target => (&mut self.target, &mut self.source),
         };
-        Stream { context: self.context, name: self.state.stream_name(publisher), from, to }
+        Stream {
+            context: self.context,
+            name: self.state.stream_name(publisher),
+            carries_ddl: self.state.plan.follows_ddl,
+            from,
+            to,
+        }
     }
 
     fn synchronize_roles(&mut self) -> Result<()> {
@@ -48,10 +54,14 @@ impl<'a> Import<'a> {
     }
 
     fn dump(&self) -> Result<Vec<Definition>> {
-        dump::read(&self.context.source, self.source.version)
+        dump::read(&self.context.source, self.source.version, self.state.plan.follows_ddl)
     }
 
-    fn require_unchanged_schema(&self) -> Result<()> {
+    /// Fails if the source's schema has changes that the target lacks.
+    fn require_unchanged_schema(&mut self) -> Result<()> {
+        if self.state.plan.follows_ddl && matches!(self.state.step, Step::Following | Step::CuttingOver) {
+            return self.stream(Side::Source).drain();
+        }
         dump::require_unchanged(&self.state.plan.definitions, &self.dump()?)
     }
 }

@@ -7,7 +7,7 @@ use super::{Import, claim_source};
 use crate::layout::with_relations;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
-use crate::{Context, Step, fence, stream};
+use crate::{Context, Step, ddl, fence, stream};
 
 /// Removes all that the import has created at the source. The target's database is dropped if the import has created it and it has
 /// never accepted writes.
@@ -83,10 +83,17 @@ fn remove_streams(state: &State, source: &mut Server, target: Option<&mut Server
     if let Some(target) = target {
         stream::unpublish(target, &way_back)?;
         stream::unsubscribe(target, &state.name)?;
+        if state.plan.follows_ddl {
+            ddl::remove(target)?;
+        }
     }
     stream::unpublish(source, &state.name)?;
     if !fence::exists(source, &state.name)? {
         return Ok(());
+    }
+    if state.plan.follows_ddl {
+        ddl::remove(source)?;
+        source.run(&format!("DROP ROLE IF EXISTS {way_back}"))?;
     }
     for table in source.names(&with_relations("SELECT name FROM relations WHERE relreplident = 'f'"))? {
         if let Some(&is_default) = state.plan.identities.get(&table) {

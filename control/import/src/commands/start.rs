@@ -9,7 +9,7 @@ use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::state::Registry;
-use crate::{Context, Finding, Level, Step, failure, fence, schema, transfer};
+use crate::{Context, Finding, Level, Step, ddl, failure, fence, schema, transfer};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -30,6 +30,8 @@ pub struct StartOptions {
     pub skips_unsupported: bool,
     /// Whether the user has repeated the changes of the source's schema at the target.
     pub accepts_schema: bool,
+    /// Whether schema changes are replicated. The source can then run statements as any role of the target.
+    pub follows_ddl: bool,
     /// The `key=value` pairs in which the target's connection to the source differs from the command's.
     pub source_route: String,
 }
@@ -62,6 +64,9 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
     }
     let steps = [Step::Schema, Step::Copying, Step::Indexing, Step::Following, Step::CuttingOver];
     Registry::open(context)?.locked()?.load()?.run(&steps, |state| {
+        if options.follows_ddl && !state.plan.follows_ddl {
+            return Err(failure("this import has begun without --follow-ddl"));
+        }
         if state.step == Step::Schema
             && let Some(locale) = &state.plan.database_options
             && !state.registry.has_database()?
@@ -141,9 +146,15 @@ impl Import<'_> {
             table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
         });
         let connection = options.connection(self.context)?;
+        let mut parameters = format!("copy_jobs = {}", options.jobs);
+        if self.state.plan.follows_ddl {
+            ddl::start_capturing(&mut self.source)?;
+            parameters +=
+                &format!(", ddl_role = {}", self.target.value::<String>("SELECT quote_literal(current_user::text)")?);
+        }
         let mut stream = self.stream(Side::Source);
         stream.publish(&tables.into_iter().map(|table| table.name).collect())?;
-        stream.subscribe(&connection, &format!("copy_jobs = {}", options.jobs))
+        stream.subscribe(&connection, &parameters)
     }
 
     /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.

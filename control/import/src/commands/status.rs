@@ -90,7 +90,7 @@ impl Status {
             self.problems.extend((!runs).then(|| "the way back is not running; see the log of the source".to_owned()));
         }
         let layout = Layout::shared(from, to, &state.plan.left_out)?;
-        let streamed = Stream { context, name, from, to }.tables()?;
+        let streamed = Stream { context, name, carries_ddl: state.plan.follows_ddl, from, to }.tables()?;
         self.unstreamed =
             layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
         Ok(())

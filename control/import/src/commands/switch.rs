@@ -21,7 +21,7 @@ use super::{Import, LARGE_OBJECTS};
 use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::Registry;
-use crate::{Context, Step, failure, fence, jobs, now, stream, transfer};
+use crate::{Context, Step, ddl, failure, fence, jobs, now, stream, transfer};
 
 /// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
 const SMALL_LAG: Duration = Duration::from_millis(200);
@@ -258,6 +258,9 @@ impl Import<'_> {
         // The two streams never run together, or changes would circle.
         stream.remove()?;
         if starts_way_back {
+            if stream.carries_ddl {
+                ddl::start_executing(stream.from, &way_back)?;
+            }
             stream.from.run(&format!("ALTER SUBSCRIPTION {way_back} ENABLE"))?;
         }
         fence::drop_triggers(stream.to)

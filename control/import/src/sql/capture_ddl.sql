@@ -154,7 +154,9 @@ DECLARE
     is_start bool := event = 'ddl_command_start';
     settings jsonb; keyless regclass;
 BEGIN
-    IF is_extension AND event LIKE 'ddl%' THEN
+    IF current_setting('alluvium.publish_ddl', true) = 'off' THEN
+        RETURN;
+    ELSIF is_extension AND event LIKE 'ddl%' THEN
         PERFORM alluvium.swap('extension', CASE WHEN is_start THEN 'running' ELSE '' END);
     END IF;
     IF current_setting('alluvium_ddl.extension', true) = 'running' OR tag = 'REINDEX' THEN

@@ -1,0 +1,39 @@
+//! The objects with which the source sends its DDL and, on the way back, executes that of the target. They are in the schema `alluvium`.
+
+use alluvium_base::error::Result;
+
+use crate::server::{Server, Side};
+
+pub(crate) fn has_schema(server: &mut Server) -> Result<bool> {
+    server.exists("SELECT 1 FROM pg_namespace WHERE nspname = 'alluvium'")
+}
+
+/// Makes the source record its DDL.
+pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
+    if has_schema(source)? { Ok(()) } else { source.run(include_str!("sql/capture_ddl.sql")) }
+}
+
+/// Makes the source execute the DDL of a subscription, and no longer record any.
+pub(crate) fn start_executing(source: &mut Server, subscription: &str) -> Result<()> {
+    if source.exists(&format!("SELECT 1 FROM pg_roles WHERE rolname = '{subscription}'"))? {
+        return Ok(());
+    }
+    // The fence's read-only default would refuse DDL. A worker takes the settings of its owner, which needs LOGIN but no password.
+    let trigger = include_str!("sql/execute_ddl.sql");
+    source.run(&format!(
+        "DROP FUNCTION alluvium.capture_ddl CASCADE; REVOKE INSERT ON alluvium.ddl FROM PUBLIC;
+         {trigger}
+         CREATE ROLE {subscription} SUPERUSER LOGIN; ALTER ROLE {subscription} SET default_transaction_read_only = off;
+         ALTER SUBSCRIPTION {subscription} OWNER TO {subscription}"
+    ))
+}
+
+/// Drops the schema, unless another publication of the target needs it.
+pub(crate) fn remove(server: &mut Server) -> Result<()> {
+    let side = server.side;
+    match side {
+        Side::Source => server.run("DROP SCHEMA IF EXISTS alluvium CASCADE"),
+        Side::Target if server.exists("SELECT 1 FROM alluvium_publications WHERE ddl")? => Ok(()),
+        Side::Target => server.run("DROP TABLE IF EXISTS alluvium.ddl; DROP SCHEMA IF EXISTS alluvium"),
+    }
+}

@@ -1,0 +1,24 @@
+//! `--follow-ddl`: schema changes on the way in and on the way back.
+
+use super::{CUTOVER, Move, run};
+
+#[test]
+fn schema_changes_follow_the_writes_there_and_back() {
+    let moving = Move::new("postgres", "moved");
+    let before = moving.source_definitions();
+    moving.fails(&["--follow-ddl", "--unkeyed", "copy"], &["--follow-ddl publishes all tables"]);
+    moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
+    run(
+        moving.source,
+        "CREATE TABLE there (id serial PRIMARY KEY); INSERT INTO there DEFAULT VALUES; ALTER TABLE there ADD a int DEFAULT 7",
+    );
+    moving.ctl(&["verify"]);
+    moving.ctl(&CUTOVER);
+    moving.at_target(
+        "ALTER TABLE there ADD b text; INSERT INTO there (b) VALUES ('new'); CREATE TABLE back AS TABLE there",
+    );
+    moving.ctl(&["rollback"]);
+    moving.ctl(&["abort"]);
+    assert_eq!(run(moving.source, "TABLE back ORDER BY id; DROP TABLE there, back"), "1|7|\n2|7|new");
+    assert_eq!(moving.source_definitions(), before);
+}
