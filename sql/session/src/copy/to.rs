@@ -24,14 +24,14 @@ pub(crate) struct CopyTo {
 /// The row encoder.
 pub(crate) enum Writer {
     /// A message for each row.
-    Lines { writer: CopyOut, line: Vec<u8>, is_begun: bool },
+    Lines { writer: Box<CopyOut>, line: Vec<u8>, is_begun: bool },
     /// Messages of any size. `given`: how many of the bytes that are written. No file: it has been ended.
     Parquet { file: Option<Box<dyn ParquetFile>>, written: Vec<u8>, given: usize },
 }
 
 impl Writer {
     pub(crate) fn lines(writer: CopyOut) -> Writer {
-        Writer::Lines { writer, line: Vec::new(), is_begun: false }
+        Writer::Lines { writer: Box::new(writer), line: Vec::new(), is_begun: false }
     }
 
     pub(crate) fn parquet(file: Box<dyn ParquetFile>) -> Writer {
