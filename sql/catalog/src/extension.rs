@@ -39,6 +39,11 @@ impl Extension {
 }
 
 impl Catalog {
+    /// Whether the script of an extension has created an object.
+    pub fn is_extension_member(&self, oid: Oid) -> bool {
+        self.extensions().any(|extension| extension.has_member(oid))
+    }
+
     /// The extension of a name, if it has been created.
     pub fn extension_named(&self, name: &str) -> Option<&Arc<Extension>> {
         self.extensions().find(|extension| extension.name == name)

@@ -16,6 +16,9 @@ async fn jobs_of_a_branch_or_a_dump_run_only_once_they_are_adopted() {
     );
     wait_for_rows(main, "SELECT succeeded > 0 FROM cron.job_status", "t");
 
+    let published = "CREATE PUBLICATION p FOR ALL TABLES; SELECT tablename FROM pg_publication_tables ORDER BY 1; DROP PUBLICATION p";
+    assert_eq!(run(main, published), "job\njob_run_details\nt");
+
     cluster.ctl(&["branch", "create", "trial"]);
     let branch = cluster.compute_of("trial", "127.0.0.1:0", "trial");
     let dump = succeeded("pg_dump", client_program("pg_dump", main).output().expect("it starts"));

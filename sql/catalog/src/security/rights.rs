@@ -135,14 +135,17 @@ impl Catalog {
             return owns || privilege == Privilege::Select && view.readable_by_all();
         }
         self.allows(role, relation.securable(), relation.owner(), relation.privileges(), privilege)
-            || self.has_by_role(role, privilege)
+            || self.has_by_role(role, relation.oid(), privilege)
     }
 
     /// Whether `pg_read_all_data` or `pg_write_all_data` gives the privilege.
-    fn has_by_role(&self, role: Oid, privilege: Privilege) -> bool {
+    fn has_by_role(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         match privilege {
             Privilege::Select => self.acts_as(role, READ_ALL_DATA_OID),
-            Privilege::Insert | Privilege::Update | Privilege::Delete => self.acts_as(role, WRITE_ALL_DATA_OID),
+            // A writer of `cron.job` could run commands as a superuser.
+            Privilege::Insert | Privilege::Update | Privilege::Delete => {
+                self.acts_as(role, WRITE_ALL_DATA_OID) && !self.is_extension_member(relation)
+            }
             _ => false,
         }
     }

@@ -33,10 +33,13 @@ CREATE TABLE cron.job_run_details (
 );
 CREATE INDEX job_run_details_jobid_idx ON cron.job_run_details (jobid, runid);
 
--- Dumps leave this table out. A job runs only where its home is alluvium_home().
-CREATE TABLE cron.job_state (
+-- Dumps leave this table out, and so do publications, which is the only effect of UNLOGGED.
+-- A job runs only where its home is alluvium_home().
+CREATE UNLOGGED TABLE cron.job_state (
     jobid bigint PRIMARY KEY REFERENCES cron.job ON DELETE CASCADE ON UPDATE CASCADE,
     home text NOT NULL,
+    -- The role that the job was scheduled for. A later role of the same name must not run its command.
+    roleid oid,
     -- Every run up to this time has been started.
     started_until timestamptz NOT NULL,
     -- The run that has been started and not finished.
@@ -57,11 +60,12 @@ CREATE POLICY cron_job_state_policy ON cron.job_state USING (jobid IN (SELECT j.
 
 CREATE VIEW cron.job_status WITH (security_invoker = true) AS
 SELECT j.jobid, j.jobname, j.username, j.database, j.schedule, j.active,
-    s.home IS DISTINCT FROM alluvium_home() AS detached,
-    CASE WHEN j.active AND s.home = alluvium_home() THEN alluvium_next_run(j.schedule, s.started_until) END AS next_run,
-    CASE WHEN s.home = alluvium_home() THEN s.runid END AS current_runid,
+    h.is_here IS NOT TRUE AS detached,
+    CASE WHEN j.active AND h.is_here THEN alluvium_next_run(j.schedule, s.started_until) END AS next_run,
+    CASE WHEN h.is_here THEN s.runid END AS current_runid,
     coalesce(s.succeeded, 0) AS succeeded, coalesce(s.failed, 0) AS failed, s.last_end, s.last_error
-FROM cron.job j LEFT JOIN cron.job_state s ON s.jobid = j.jobid;
+FROM cron.job j LEFT JOIN cron.job_state s ON s.jobid = j.jobid,
+    LATERAL (SELECT s.home = alluvium_home() AND s.roleid = to_regrole(quote_ident(j.username))::oid) h (is_here);
 
 -- A new schedule, or one that was inactive, has missed no run.
 CREATE FUNCTION cron._restart_schedule() RETURNS trigger
@@ -69,6 +73,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF new.schedule <> old.schedule OR new.active AND NOT old.active THEN
         UPDATE cron.job_state SET started_until = greatest(started_until, now()) WHERE jobid = new.jobid;
+    END IF;
+    IF new.username <> old.username THEN
+        UPDATE cron.job_state SET roleid = to_regrole(quote_ident(new.username)) WHERE jobid = new.jobid;
     END IF;
     RETURN NULL;
 END $$;
@@ -94,8 +101,10 @@ END $$;
 
 CREATE FUNCTION cron._adopt(id bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO cron.job_state AS s (jobid, home, started_until) VALUES (id, alluvium_home(), now())
-    ON CONFLICT (jobid) DO UPDATE SET home = excluded.home, started_until = excluded.started_until WHERE s.home <> excluded.home;
+    INSERT INTO cron.job_state AS s (jobid, home, roleid, started_until)
+    SELECT id, alluvium_home(), to_regrole(quote_ident(username)), now() FROM cron.job WHERE jobid = id
+    ON CONFLICT (jobid) DO UPDATE SET home = excluded.home, roleid = excluded.roleid, started_until = excluded.started_until
+    WHERE s.home <> excluded.home OR s.roleid IS DISTINCT FROM excluded.roleid;
 END $$;
 
 CREATE FUNCTION cron._schedule(job_name text, times text, statements text, database_name text, role_name text, is_active boolean)
@@ -202,7 +211,8 @@ DECLARE
     due timestamptz;
 BEGIN
     SELECT * INTO j FROM cron.job WHERE jobid = id AND left(username, 64) = role_name AND left(database, 64) = database_name;
-    SELECT * INTO s FROM cron.job_state WHERE jobid = j.jobid AND home = alluvium_home() FOR UPDATE;
+    SELECT * INTO s FROM cron.job_state
+    WHERE jobid = j.jobid AND home = alluvium_home() AND roleid = to_regrole(quote_ident(role_name))::oid FOR UPDATE;
     due := alluvium_next_run(j.schedule, s.started_until);
     IF s.runid IS NOT NULL THEN
         UPDATE cron.job_state SET attempts = attempts + 1 WHERE jobid = id;

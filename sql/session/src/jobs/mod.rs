@@ -35,6 +35,8 @@ use crate::{Server, SessionContext};
 
 /// Runs at the same time. Further ones wait, and the longest overdue goes first.
 const MAX_RUNS: usize = 16;
+/// Those of one role, whose long commands must not keep the jobs of all others waiting.
+const MAX_RUNS_OF_ROLE: usize = MAX_RUNS / 2;
 /// The pause after the tables could not be read or written.
 const RETRY_US: i64 = 2 * SECOND_US;
 /// A process number that no client gets.
@@ -77,10 +79,12 @@ impl Scheduler {
         let mut due: Vec<&JobStatus> =
             jobs.iter().filter(|job| job.is_due(now_us) && !runs.contains_key(&job.key())).collect();
         due.sort_by_key(|job| job.due_us());
-        due.truncate(MAX_RUNS - runs.len());
         let mut begun = Vec::new();
         for job in due {
-            let control = Arc::new(RunControl::new(&self.server));
+            if runs.len() == MAX_RUNS || runs.values().filter(|run| run.role == job.role).count() == MAX_RUNS_OF_ROLE {
+                continue;
+            }
+            let control = Arc::new(RunControl::new(&self.server, job.role.clone()));
             runs.insert(job.key(), control.clone());
             begun.push(JobRun::new(self.server.clone(), job.clone(), control));
         }

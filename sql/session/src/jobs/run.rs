@@ -26,6 +26,8 @@ type Outcome = Result<String, String>;
 
 /// The state that a run shares with its scheduler.
 pub(super) struct RunControl {
+    /// The role of the job.
+    pub role: String,
     /// That of the start and the finish. A cancellation of the command must not keep its outcome from being recorded.
     interrupt: Arc<Interrupt>,
     /// The session of the command.
@@ -35,9 +37,9 @@ pub(super) struct RunControl {
 }
 
 impl RunControl {
-    pub fn new(server: &Server) -> Self {
+    pub fn new(server: &Server, role: String) -> Self {
         let interrupt = Arc::new(Interrupt::of_process(server.activity.next_process()));
-        Self { interrupt, session: Mutex::default(), over_at_us: OnceLock::new() }
+        Self { role, interrupt, session: Mutex::default(), over_at_us: OnceLock::new() }
     }
 
     pub fn is_over(&self, now_us: i64) -> bool {

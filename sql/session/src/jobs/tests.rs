@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
 use crate::Session;
-use crate::tests::{connect, run, server_with_clock, try_run};
+use crate::tests::{connect, query, rows_and_tag, server_with_clock};
 
 const HISTORY: &str = "SELECT runid, status, return_message FROM cron.job_run_details";
 const INSERT: &str = "INSERT INTO t VALUES (1)";
@@ -30,11 +30,11 @@ impl Bed {
     }
 
     fn run(&mut self, statements: &str) -> Vec<String> {
-        run(&mut self.session, statements)
+        rows_and_tag(&mut self.session, statements).expect(statements).0
     }
 
     fn error(&mut self, statement: &str) -> String {
-        try_run(&mut self.session, statement).expect_err(statement).code().to_owned()
+        query(&mut self.session, statement)
     }
 
     fn due_after(&self, seconds: i64) -> Vec<JobRun> {
@@ -100,10 +100,16 @@ fn attempts_history_jobs_and_concurrent_runs_are_bounded() {
     assert_eq!(bed.run("SELECT count(*), max(return_message) FROM cron.job_run_details"), ["1000|server restarted"]);
 
     bed.run("SELECT cron.schedule('* * * * *', 'SELECT') FROM generate_series(1, 17)");
-    let due = bed.due_after(60);
+    let mut due = bed.due_after(60);
+    assert_eq!((due.len(), bed.pass(0)), (MAX_RUNS_OF_ROLE, 0));
+    bed.run(
+        "CREATE ROLE third LOGIN; SELECT cron.schedule_in_database(NULL, '1 second', '', current_database()::text, name)
+         FROM unnest(ARRAY['clerk', 'third']) name, generate_series(1, 5)",
+    );
+    due.extend(bed.due_after(1));
     assert_eq!((due.len(), bed.pass(0)), (MAX_RUNS, 0));
     due.into_iter().for_each(JobRun::run);
-    assert_eq!(bed.pass(0), 2);
+    assert_eq!([bed.pass(0), bed.pass(0)], [MAX_RUNS_OF_ROLE + 2, 2]);
     bed.run("INSERT INTO cron.job (schedule, command) SELECT '1 second', '' FROM generate_series(19, 1000)");
     assert_eq!(bed.error("SELECT cron.schedule('1 second', '')"), "54000");
 }
@@ -111,10 +117,13 @@ fn attempts_history_jobs_and_concurrent_runs_are_bounded() {
 #[test]
 fn a_role_has_only_its_own_jobs_and_rights() {
     let mut bed = Bed::new("VACUUM t");
+    bed.run("GRANT pg_write_all_data TO clerk");
     bed.run("GRANT USAGE ON SCHEMA cron TO clerk; GRANT EXECUTE ON FUNCTION cron.alter_job TO clerk; SET ROLE clerk");
     bed.run("SELECT cron.schedule('first', '* * * * *', 'RESET SESSION AUTHORIZATION; TABLE pg_authid')");
     for (statement, code) in [
         ("UPDATE cron.job SET command = ''", "42501"),
+        ("SELECT setval('cron.runid_seq', 1)", "42501"),
+        ("DO 'BEGIN LOCK cron.job_run_details; END'", "42501"),
         ("SELECT cron.unschedule(1)", "42704"),
         ("SELECT cron.alter_job(1, command => '')", "42704"),
         ("SELECT cron.alter_job(2, username => 'postgres')", "42501"),
@@ -139,4 +148,23 @@ fn the_objects_are_dropped_only_with_the_extension() {
     assert_eq!(bed.pass(60), 1);
     assert_eq!(bed.run("DROP EXTENSION pg_cron; SELECT to_regnamespace('cron')"), ["NULL"]);
     assert_eq!(bed.pass(60), 0);
+}
+
+#[test]
+fn a_job_does_not_pass_to_a_later_role_of_the_same_name() {
+    let mut bed = Bed::new(INSERT);
+    bed.run("SELECT cron.alter_job(1, username => 'clerk')");
+    assert_eq!(bed.pass(60), 1);
+    bed.run("ALTER ROLE clerk RENAME TO former; CREATE ROLE clerk LOGIN SUPERUSER");
+    assert_eq!(bed.pass(60), 0);
+    bed.run("SELECT cron.adopt_jobs()");
+    assert_eq!(bed.pass(60), 1);
+}
+
+#[test]
+fn long_messages_are_cut_between_characters() {
+    let mut bed = Bed::new("DO $$BEGIN RAISE '%', repeat('€', 5000); END$$");
+    assert_eq!([bed.pass(60), bed.pass(0)], [1, 0]);
+    assert_eq!(bed.run("SELECT octet_length(return_message) FROM cron.job_run_details"), ["4094"]);
+    assert_eq!(bed.scheduler.server.jobs()[0].last_error.as_ref().unwrap().chars().count(), 256);
 }

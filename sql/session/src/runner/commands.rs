@@ -128,6 +128,8 @@ impl Runner {
                     TableLockMode::RowExclusive => {
                         &[Privilege::Insert, Privilege::Update, Privilege::Delete, Privilege::Truncate]
                     }
+                    // Every role may delete its rows of `cron.job_run_details`, and must not stop the scheduler by that right.
+                    _ if catalog.is_extension_member(relation.oid()) => &[Privilege::Update, Privilege::Truncate],
                     _ => &[Privilege::Update, Privilege::Delete, Privilege::Truncate],
                 };
                 catalog.require_one_of(role, relation.oid(), enough)?;
