@@ -128,6 +128,9 @@ impl SessionFunctions for SessionContext {
             }
             (F::AlluviumHome, []) => self.home().map(Datum::text),
             (F::AlluviumInvoker, []) => self.role_name(self.invoker()).map(Datum::text),
+            (F::AlluviumSkipFiles, [Datum::Oid(table), Datum::Array(urls)]) => {
+                self.skip_files(*table, &urls.elements).map(Datum::Int8)
+            }
             (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
             (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.settings.lock().show(name) {
                 Ok(value) => Ok(Datum::text(value)),

@@ -15,6 +15,8 @@ pub enum FileState {
     Failed,
     /// The store lists it, and refuses to return it. Every run tries again.
     Unreadable,
+    /// `alluvium_skip_files` has named it. It is not read.
+    Skipped,
 }
 
 impl FileState {
@@ -25,6 +27,7 @@ impl FileState {
             Self::Changed => "changed",
             Self::Failed => "failed",
             Self::Unreadable => "unreadable",
+            Self::Skipped => "skipped",
         }
     }
 }
@@ -40,7 +43,7 @@ pub struct LedgerEntry {
     pub rows: u64,
     /// Microseconds since 2000-01-01 UTC.
     pub read_us: i64,
-    /// The explanation of any state but [`FileState::Loaded`].
+    /// The explanation of a problem.
     pub reason: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! A table's ledger of files: its lock, and the functions that read it and remove entries.
+//! A table's ledger of files: its lock, and the functions that read and change it.
 //!
 //! Every writer of a ledger holds the table's SHARE UPDATE EXCLUSIVE lock, so entries need no locks of their own.
 
@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, Transaction, WaitPolicy};
-use alluvium_catalog::persistence::ledger::LedgerEntry;
+use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
 use alluvium_catalog::{Oid, Table, denied};
 use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{Datum, Row};
 
+use super::stores::STORE_SCHEME;
 use crate::SessionContext;
 
 /// The longest URL of a file, which is the key of its entry.
@@ -44,8 +45,8 @@ impl SessionContext {
         self.ledger_table(table)
     }
 
-    /// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
-    pub(crate) fn forget_file(&self, oid: Oid, url: &str) -> Result<bool> {
+    /// The same for a function that only the owner may call.
+    fn lock_own_ledger(&self, oid: Oid, command: &str) -> Result<Arc<Table>> {
         let table = self.ledger_table(oid)?;
         if !self.catalog()?.acts_as(self.role(), table.owner) {
             return Err(SqlError::new(
@@ -53,7 +54,45 @@ impl SessionContext {
                 format!("must be owner of table {}", table.name),
             ));
         }
-        let Some(ledger) = self.lock_ledger(oid, "alluvium_forget_file()")?.ledger else { return Ok(false) };
+        self.lock_ledger(oid, command)
+    }
+
+    /// `alluvium_skip_files`: creates the ledger if it is missing, and adds the files that it lacks. Returns their number.
+    pub(crate) fn skip_files(&self, oid: Oid, urls: &[Datum]) -> Result<i64> {
+        let runner = self.own.upgrade().expect("the session is running").routine_runner()?;
+        let table = self.lock_own_ledger(oid, "alluvium_skip_files()")?;
+        if table.materialized.is_some() || table.tree.is_temporary() {
+            return Err(SqlError::unsupported("a ledger of files for a view or a temporary table"));
+        }
+        let ledger = match table.ledger {
+            Some(ledger) => ledger,
+            None => runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?,
+        };
+        let (state, read_us, mut added) = (FileState::Skipped, (self.server.clock)(), 0);
+        let entry = LedgerEntry { state, e_tag: None, bytes: 0, rows: 0, read_us, reason: None }.encode();
+        for url in urls {
+            self.interrupt.check()?;
+            let key = match url {
+                Datum::Text(url) if url.starts_with(STORE_SCHEME) && url.len() <= MAX_URL_BYTES => url.as_bytes(),
+                _ => {
+                    let message =
+                        format!("each file must begin with {STORE_SCHEME} and have at most {MAX_URL_BYTES} bytes");
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+            };
+            let statement = runner.transaction.begin_statement_at_newest()?;
+            if statement.get(ledger, key)?.is_none() {
+                statement.put(ledger, key, entry.clone())?;
+                added += 1;
+            }
+            statement.finish();
+        }
+        Ok(added)
+    }
+
+    /// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
+    pub(crate) fn forget_file(&self, oid: Oid, url: &str) -> Result<bool> {
+        let Some(ledger) = self.lock_own_ledger(oid, "alluvium_forget_file()")?.ledger else { return Ok(false) };
         let statement = self.ledger_transaction()?.begin_statement_at_newest()?;
         let exists = url.len() <= MAX_URL_BYTES && statement.get(ledger, url.as_bytes())?.is_some();
         if exists {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
 use alluvium_catalog::{Oid, Privilege, Table};
 use alluvium_executor::copy::CopyOptions;
@@ -39,7 +40,10 @@ impl Session {
         let table = self.lock_for_new_files(name, columns)?;
         let ledger = match table.ledger {
             Some(ledger) => ledger,
-            None => runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?,
+            None => {
+                require_empty(&runner, &table)?;
+                runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?
+            }
         };
         let listing = engine.list(url.path(), &self.context.interrupt)?;
         let mut run =
@@ -62,6 +66,25 @@ impl Session {
         }
         self.context.lock_ledger(table.oid, "COPY FROM")
     }
+}
+
+/// 55000 if a table without a ledger has rows. They may be those of the files, since neither a dump nor a subscription has the ledger.
+fn require_empty(Runner { context, transaction }: &Runner, table: &Table) -> Result<()> {
+    let catalog = context.catalog()?;
+    for oid in catalog.descendants(table.oid).into_iter().map(|part| part.oid).chain([table.oid]) {
+        transaction.lock_table(context.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
+        let Some(tree) = context.catalog()?.table(oid).map(|part| part.tree) else { continue };
+        let statement = transaction.begin_statement_at_newest()?;
+        let has_rows = statement.scan(tree, KeyRange::ALL, Direction::Forward)?.advance()?;
+        statement.finish();
+        if has_rows {
+            let message = format!("table \"{}\" has rows, but no ledger of files", table.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("If it is a copy of another table, files would be loaded a second time.")
+                .with_hint("Call alluvium_skip_files() with the files that it contains, or with an empty array."));
+        }
+    }
+    Ok(())
 }
 
 /// One execution of the statement.
@@ -186,7 +209,7 @@ impl Run<'_> {
 /// Whether a listed file needs work although it has an entry.
 fn is_outdated(entry: &LedgerEntry, object: &ForeignObject) -> bool {
     match entry.state {
-        FileState::Changed => false,
+        FileState::Changed | FileState::Skipped => false,
         FileState::Unreadable => true,
         FileState::Loaded | FileState::Failed => {
             entry.bytes != object.bytes()

@@ -93,7 +93,7 @@ impl SessionContext {
     }
 
     /// The runner for a routine that an expression calls.
-    fn routine_runner(self: Arc<Self>) -> Result<Runner> {
+    pub(crate) fn routine_runner(self: Arc<Self>) -> Result<Runner> {
         // A socket thread runs no user-defined code: the statement starts again elsewhere.
         if self.is_quick.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(SqlError::beyond_allowance());

@@ -341,7 +341,30 @@ fn new_files_has_its_refusals_also_without_files() {
     bed.fails("FROM 'store://a' (MAX_FILES 1)", "22023", "");
     bed.fails("FROM 'store://a' (NEW_FILES, MAX_FILES 100001)", "22023", "");
     bed.run("SET ROLE clerk");
-    for statement in [LOAD, STATES, "SELECT alluvium_forget_file('t', '')"] {
+    for statement in [LOAD, STATES, "SELECT alluvium_forget_file('t', '')", "SELECT alluvium_skip_files('t', '{}')"] {
         assert_eq!(try_run(&mut bed.session, statement).unwrap_err().code(), "42501", "{statement}");
     }
+}
+
+#[test]
+fn a_restored_table_does_not_load_its_files_again() {
+    for rest in ["", "PARTITION BY LIST (n); CREATE TABLE part PARTITION OF t DEFAULT"] {
+        let mut bed = Bed::new(&format!("CREATE TABLE t (n int) {rest}; INSERT INTO t VALUES (1)"));
+        bed.put("in/a", "1\n");
+        bed.put("in/b", "2\n");
+        for (statement, code) in [(LOAD, "55000"), ("SELECT alluvium_skip_files('t', '{in/a}')", "22023")] {
+            assert_eq!(try_run(&mut bed.session, statement).unwrap_err().code(), code);
+        }
+        assert_eq!(bed.load_after("SELECT alluvium_skip_files('t', '{store://in/a}')"), "1 2");
+        assert_eq!(bed.run(STATES), ["a skipped, b loaded"]);
+        assert_eq!(bed.load_after("TRUNCATE t; INSERT INTO t VALUES (0)"), "0 1 2");
+    }
+}
+
+#[test]
+fn the_reason_of_a_failure_is_cut() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    bed.put("in/a", "€".repeat(5000));
+    bed.run(LOAD);
+    assert_eq!(bed.run("SELECT state FROM alluvium_loaded_files('t') WHERE octet_length(reason) < 2100"), ["failed"]);
 }

@@ -2,7 +2,7 @@
 
 use crate::functions::framework::define::session;
 use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
-use crate::{DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 /// A named store as SQL knows it, without its credentials.
 #[derive(Clone, Debug)]
@@ -16,8 +16,10 @@ pub struct StoreEntry {
 }
 
 /// The signatures.
-pub static FUNCTIONS: &[ScalarFunction] =
-    &[session(F::AlluviumForgetFile, &[T::REGCLASS, T::TEXT], T::BOOL).volatile()];
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    session(F::AlluviumForgetFile, &[T::REGCLASS, T::TEXT], T::BOOL).volatile(),
+    session(F::AlluviumSkipFiles, &[T::REGCLASS, T::array_of(BaseType::Text)], T::INT8).volatile(),
+];
 
 /// The signatures of those that return sets.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {

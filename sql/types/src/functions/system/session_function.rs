@@ -27,6 +27,7 @@ session_functions! {
     AlluviumForgetFile "alluvium_forget_file",
     AlluviumHome "alluvium_home",
     AlluviumInvoker "alluvium_invoker",
+    AlluviumSkipFiles "alluvium_skip_files",
     ColDescription "col_description",
     CurrentCatalog "current_catalog",
     CurrentDatabase "current_database",
