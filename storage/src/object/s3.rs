@@ -9,6 +9,7 @@ use object_store::signer::Signer;
 use object_store::{ClientConfigKey, ClientOptions};
 
 use super::ObjectError;
+use super::bucket::listing::LenientListings;
 use super::bucket::{client_retries, install_tls};
 use super::error::with_cause;
 
@@ -99,6 +100,7 @@ pub(super) fn open(
     let timeout = format!("{}ms", options.request_timeout.unwrap_or(REQUEST_TIMEOUT).as_millis());
     let mut builder = base
         .with_bucket_name(bucket)
+        .with_http_connector(LenientListings)
         .with_retry(client_retries())
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout);
     if let Some(endpoint) = &options.endpoint {

@@ -94,6 +94,10 @@ impl Contents {
         self.inner.lock().objects.keys().cloned().collect()
     }
 
+    pub fn put(&self, key: &str, bytes: Bytes) {
+        self.inner.lock().put(key, bytes);
+    }
+
     pub fn flip_bit(&self, key: &str, bit: usize) {
         let mut inner = self.inner.lock();
         let object = inner.objects.get_mut(key).expect("an object to damage");
@@ -136,6 +140,7 @@ pub async fn serve(contents: &Contents, request: &Request) -> Answer {
         "PUT" if asks("uploadId") => put_part(contents, request),
         "PUT" => put(contents, request).await,
         "GET" if asks("list-type") => list(contents, request),
+        "GET" if asks("restype") => list_blobs(contents, request),
         "GET" | "HEAD" => get(contents, request),
         "POST" if asks("delete") => delete_many(contents, request),
         "POST" if asks("uploads") => {
@@ -226,6 +231,22 @@ fn list(contents: &Contents, request: &Request) -> Answer {
         text += &format!("<NextContinuationToken>{}</NextContinuationToken>", found[LIST_PAGE - 1].0);
     }
     Answer::new(200).xml(&(text + "</ListBucketResult>"))
+}
+
+/// Azure's form of LIST, in one page.
+fn list_blobs(contents: &Contents, request: &Request) -> Answer {
+    let container = format!("{}/", request.path.trim_end_matches('/'));
+    let prefix = format!("{container}{}", request.query.get("prefix").map_or("", String::as_str));
+    let mut text = String::from("<EnumerationResults><Blobs>");
+    for (key, object) in contents.inner.lock().objects.iter().filter(|(key, _)| key.starts_with(&prefix)) {
+        text += &format!(
+            "<Blob><Name>{}</Name><Properties><Last-Modified>Fri, 01 Jan 2027 00:00:00 GMT</Last-Modified>
+             <Content-Length>{}</Content-Length><Content-Type>text/plain</Content-Type></Properties></Blob>",
+            &key[container.len()..],
+            object.bytes.len()
+        );
+    }
+    Answer::new(200).xml(&(text + "</Blobs></EnumerationResults>"))
 }
 
 fn delete_many(contents: &Contents, request: &Request) -> Answer {

@@ -113,6 +113,11 @@ impl S3Server {
         self.shared.contents.keys()
     }
 
+    /// Stores an object under `bucket/key`, which need not be a valid path.
+    pub fn put(&self, key: &str, text: &'static str) {
+        self.shared.contents.put(key, text.into());
+    }
+
     /// Flips a bit of a stored object.
     pub fn flip_bit(&self, key: &str, bit: usize) {
         self.shared.contents.flip_bit(key, bit);

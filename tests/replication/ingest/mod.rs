@@ -2,6 +2,7 @@
 
 mod failover;
 mod jobs;
+mod providers;
 mod stores;
 
 use std::path::Path;

@@ -2,6 +2,7 @@
 //!
 //! A client with credentials of its own takes no setting from the environment, and asks no metadata service. No error quotes them.
 
+pub(super) mod listing;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use object_store::path::Path;
 use object_store::{ClientOptions, RetryConfig};
 use serde::{Deserialize, Serialize};
 
+use self::listing::LenientListings;
 use super::error::with_cause;
 use super::{ObjectError, ObjectStore, RetryPolicy, S3Credentials, S3Options, s3};
 
@@ -123,7 +125,8 @@ impl Bucket {
         if let Some(endpoint) = &self.endpoint {
             builder = builder.with_base_url(endpoint).with_client_options(self.client_options(endpoint));
         }
-        let built = builder.with_bucket_name(name).with_retry(client_retries()).build();
+        let built =
+            builder.with_bucket_name(name).with_http_connector(LenientListings).with_retry(client_retries()).build();
         Ok(Arc::new(built.map_err(|error| self.reason(&error, "the JSON key of a service account"))?))
     }
 
@@ -145,7 +148,8 @@ impl Bucket {
         if let Some(endpoint) = &self.endpoint {
             builder = builder.with_endpoint(endpoint.clone()).with_client_options(self.client_options(endpoint));
         }
-        let built = builder.with_container_name(name).with_retry(client_retries()).build();
+        let built =
+            builder.with_container_name(name).with_http_connector(LenientListings).with_retry(client_retries()).build();
         Ok(Arc::new(built.map_err(|error| self.reason(&error, "AccountName=…;AccountKey=…"))?))
     }
 

@@ -32,3 +32,13 @@ fn a_url_names_a_bucket_and_holds_no_secret() {
         assert!(!reason.contains("hush"), "{reason}");
     }
 }
+
+#[test]
+fn only_the_invalid_parts_of_listed_names_are_replaced() {
+    let document = |name: &str| format!("<Prefix>//</Prefix><Key>{name}</Key>\n<Key>b</Key>");
+    for (name, valid) in
+        [("a/é &amp;#1;&#39;/", "a/é &amp;#1;&#39;/"), ("/a//../b//", "?/a/?/?../b/?/"), ("a\t&#x1F;&#10;b", "a???b")]
+    {
+        assert_eq!(listing::with_valid_names(&document(name), "<Key>").replace('\u{fffd}', "?"), document(valid));
+    }
+}
