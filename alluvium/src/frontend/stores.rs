@@ -21,7 +21,7 @@ const MAX_CLIENTS: usize = 16;
 /// See the module.
 pub struct ClusterStores {
     storage: Storage,
-    clients: Mutex<BTreeMap<String, (Bucket, ObjectStore)>>,
+    clients: Mutex<ClientCache>,
     runtime: Handle,
 }
 
@@ -32,9 +32,15 @@ impl ClusterStores {
         let storage = Storage::new(log, metadata, pages, shell::clock_since_1970);
         Self { storage, clients: Mutex::default(), runtime: Handle::current() }
     }
+}
 
-    fn client(&self, name: &str, bucket: Bucket) -> Result<ObjectStore, String> {
-        let mut clients = self.clients.lock();
+/// The clients by the names of their stores.
+#[derive(Default)]
+struct ClientCache(BTreeMap<String, (Bucket, ObjectStore)>);
+
+impl ClientCache {
+    fn client(&mut self, name: &str, bucket: Bucket) -> Result<ObjectStore, String> {
+        let clients = &mut self.0;
         if let Some((_, client)) = clients.get(name).filter(|(known, _)| *known == bucket) {
             return Ok(client.clone());
         }
@@ -65,9 +71,30 @@ impl NamedStores for ClusterStores {
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("store \"{name}\" has been removed")));
         };
         let entry = StoreEntry { name: store.name, id: store.created_us, url: bucket.url.clone() };
-        let client = unsupervised(|| self.client(name, bucket)).map_err(|reason| {
+        let client = unsupervised(|| self.clients.lock().client(name, bucket)).map_err(|reason| {
             SqlError::new(SqlState::IO_ERROR, format!("could not open store \"{name}\": {reason}"))
         })?;
         Ok(Some((entry, client)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_number_of_clients_is_bounded() {
+        let credentials = Some("AccountName=a;AccountKey=AA==".to_owned());
+        let bucket = Bucket {
+            url: "az://b".to_owned(),
+            endpoint: Some("http://127.0.0.1:1".to_owned()),
+            region: None,
+            credentials,
+        };
+        let mut cache = ClientCache::default();
+        for number in 0..=MAX_CLIENTS {
+            cache.client(&number.to_string(), bucket.clone()).unwrap();
+        }
+        assert_eq!(cache.0.len(), MAX_CLIENTS);
     }
 }
