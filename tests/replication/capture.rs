@@ -35,8 +35,10 @@ impl Bed {
         let compute = runtime
             .block_on(Compute::start(config, log.clone(), Arc::new(ReplayPages::new(log))))
             .expect("the compute starts");
+        let begun = Instant::now();
+        let clock = move || begun.elapsed().as_micros() as i64;
         let server = Arc::new(
-            Server::open(compute.clone(), temporary.path().to_owned(), Arc::new(|| 0)).expect("the store opens"),
+            Server::open(compute.clone(), temporary.path().to_owned(), Arc::new(clock)).expect("the store opens"),
         );
         let bed = Self { server, compute, runtime, _temporary: temporary };
         bed.run(&mut connect(&bed.server), setup).expect("the setup runs");
