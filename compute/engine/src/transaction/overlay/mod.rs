@@ -293,11 +293,14 @@ impl Overlay {
     pub(crate) fn put_all(
         &mut self,
         tree: TreeId,
-        rows: Vec<(&[u8], Bytes)>,
+        mut rows: Vec<(&[u8], Bytes)>,
         is_watched: impl FnOnce() -> bool,
     ) -> Result<()> {
         let space = if self.continues_load(tree, &rows) && !is_watched() { self.space() } else { None };
         let Some(space) = space else {
+            if !self.runs.is_empty() {
+                copy_values(&mut rows);
+            }
             return self.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))));
         };
         if !self.runs.append(self.newest_boundary(), tree, &rows)? {
@@ -389,6 +392,15 @@ impl Overlay {
         self.layers.clear();
         self.count_bytes();
         Ok(())
+    }
+}
+
+/// Gives values a buffer of their own. The caller's may also hold another tree's rows, which have gone to disk and are not counted.
+fn copy_values(rows: &mut [(&[u8], Bytes)]) {
+    let values: Vec<&[u8]> = rows.iter().map(|(_, value)| &value[..]).collect();
+    let mut buffer = Bytes::from(values.concat());
+    for (_, value) in rows {
+        *value = buffer.split_to(value.len());
     }
 }
 

@@ -44,6 +44,10 @@ fn a_load_in_key_order_extends_a_run_of_its_own_statement() {
     (1..3).for_each(|further| put_batch(&mut overlay, batches + further, 3));
     overlay.put_all(TREE, vec![(&b"z"[..], Bytes::from(vec![0; LOAD_BATCH_BYTES]))], || true).expect("put");
     assert!(overlay.bytes > 0, "the tree is watched");
+    let (index, batch) = (TreeId(PageNo(101)), Bytes::from(b"abcdef".to_vec()));
+    overlay.put_all(index, vec![(&b"1"[..], batch.slice(..1)), (&b"2"[..], batch.slice(3..5))], || false).expect("put");
+    assert!(batch.is_unique(), "index entries keep the rows of their batch in memory");
+    assert_eq!(overlay.latest(index, b"2").expect("read"), Some(Write::Put(Bytes::from_static(b"de"))));
     overlay.rollback_to(discarded.0);
 
     let writes = overlay.tree_within(ALL, TREE).expect("writes");
