@@ -46,6 +46,10 @@ ALTER TABLE "posts" RENAME TO "articles";
 ALTER INDEX "posts_pkey" RENAME TO "articles_pkey";
 UPDATE articles SET mood = 'calm' WHERE id = 2;
 COMMIT;
+CREATE TABLE "articles_tags" ("article_id" bigint NOT NULL, "tag_id" bigint NOT NULL);
+INSERT INTO articles_tags VALUES (1, 1), (1, 2), (2, 1);
+DELETE FROM articles_tags WHERE tag_id = 2;
+UPDATE articles_tags SET tag_id = 3 WHERE article_id = 2;
 
 -- Handwritten steps: settings, routines, several statements in one string, temporary tables and derived tables.
 CREATE SCHEMA "Audit";

@@ -17,11 +17,11 @@ fn number(position: usize) -> u16 {
 impl Description {
     /// The description of a table with the publications that cover it.
     pub fn new(table: &Table, published: &[Published<'_>], catalog: &Catalog, eval: &EvalContext) -> Result<Self> {
-        let own = describe_table(table, catalog, eval)?;
+        let own = describe_table(table, published, catalog, eval)?;
         let levels = published.iter().map(|by| by.level).max().unwrap_or(0);
         let mut ancestors = Vec::new();
         for above in catalog.ancestors(table.oid).into_iter().take(levels) {
-            let table = describe_table(above, catalog, eval)?;
+            let table = describe_table(above, published, catalog, eval)?;
             let position = |column: &ColumnDescription| own.columns.iter().position(|other| other.name == column.name);
             let positions = table.columns.iter().map(position).collect::<Option<Vec<_>>>();
             let positions = positions.ok_or_else(|| SqlError::internal("a partition lacks a column of its parent"))?;
@@ -38,8 +38,13 @@ impl Description {
     }
 }
 
-fn describe_table(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<TableDescription> {
-    let (identity, path) = (table.marks.replica_identity, ["public".to_owned()]);
+fn describe_table(
+    table: &Table,
+    published: &[Published<'_>],
+    catalog: &Catalog,
+    eval: &EvalContext,
+) -> Result<TableDescription> {
+    let (identity, path) = (table.published_identity(published), ["public".to_owned()]);
     let key = table.replica_identity_index().map(|(_, columns)| columns).unwrap_or_default();
     let deparser = Deparser { catalog, search_path: &path, eval };
     let mut columns = Vec::new();

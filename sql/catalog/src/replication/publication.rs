@@ -91,6 +91,14 @@ impl Table {
         self.materialized.is_none() && !is_temporary_oid(self.oid) && !self.newest().marks.is_unlogged
     }
 
+    /// Its replica identity under the publications that cover it. Where DDL is published, DEFAULT without a primary key counts as
+    /// FULL: a migration could not otherwise change the rows of such a table.
+    pub fn published_identity(&self, published: &[Published<'_>]) -> ReplicaIdentity {
+        let identity = self.marks.replica_identity;
+        let is_keyless = identity == ReplicaIdentity::Default && self.replica_identity_index().is_none();
+        if is_keyless && published.iter().any(|by| by.publication.ddl) { ReplicaIdentity::Full } else { identity }
+    }
+
     /// The OID and the columns of the index that is its replica identity. `None` under FULL and NOTHING, and if the index is missing.
     pub fn replica_identity_index(&self) -> Option<(Oid, Vec<usize>)> {
         let is_chosen = |oid: Oid, is_primary: bool| match self.marks.replica_identity {

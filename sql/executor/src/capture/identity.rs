@@ -37,7 +37,7 @@ fn error_of(action: RowAction, table: &Table, identity: &[usize], published: &[P
         _ => ("delete from", "deleting from", "deletes"),
     };
     let message = format!("cannot {verb} table \"{}\"", table.name);
-    let is_full = table.marks.replica_identity == ReplicaIdentity::Full;
+    let is_full = table.published_identity(&published) == ReplicaIdentity::Full;
     let own = |by: &Published<'_>, position: usize| table.column(&by.root.columns[position].name);
     let filters_others = |by: &Published<'_>| {
         let is_other = |position| own(by, position).is_none_or(|own| !identity.contains(&own));
