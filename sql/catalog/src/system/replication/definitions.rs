@@ -1,6 +1,7 @@
 //! `pg_publication` with its related views, and `pg_subscription`.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::text::quote_identifier;
 use alluvium_types::{Datum, Row};
 
 use crate::stored::{Definition, Deparser};
@@ -56,8 +57,20 @@ impl Deparser<'_> {
     }
 }
 
+/// Tells the user of `pg_dump` about an option that PostgreSQL 15 lacks, and that the dump will therefore omit.
+fn note_undumped(context: &SystemContext<'_>, kind: &str, name: &str, option: &str) {
+    if context.information().setting("application_name").is_ok_and(|client| client == "pg_dump") {
+        let name = quote_identifier(name);
+        let message = format!("the dump omits an option; after a restore, run: ALTER {kind} {name} SET ({option})");
+        context.eval.session.notice(SqlError::new(SqlState::WARNING, message));
+    }
+}
+
 fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.publications() {
+        if found.ddl {
+            note_undumped(context, "PUBLICATION", &found.name, "ddl = true");
+        }
         let PublishedActions { insert, update, delete, truncate } = found.actions;
         row!(rows,
             oid: found.oid, pubname: &found.name, pubowner: found.owner, puballtables: found.all_tables,
@@ -110,6 +123,15 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
     let shows_connection = !catalog.is_past() && catalog.is_superuser(context.information().current_role());
     for found in catalog.subscriptions() {
+        if found.database == catalog.database_oid() {
+            let origin = found.local_origin_only.then(|| "origin = none".to_owned());
+            let role = found.ddl_role.and_then(|oid| catalog.role(oid));
+            for option in
+                origin.into_iter().chain(role.map(|role| format!("ddl_role = {}", quote_identifier(&role.name))))
+            {
+                note_undumped(context, "SUBSCRIPTION", &found.name, &option);
+            }
+        }
         let enabled = found.enabled && !context.information().is_subscription_detached(found.oid)?;
         row!(rows,
             oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
