@@ -61,7 +61,7 @@ impl Flow {
     /// The flows that are shown, out of those of one kind and branch.
     pub fn shown(flows: impl Iterator<Item = Flow>) -> Vec<Flow> {
         let mut flows: Vec<Flow> = flows.collect();
-        flows.sort_by_key(|flow| flow.error.is_none());
+        flows.sort_by_cached_key(|flow| (flow.error.is_none(), flow.problem().is_none()));
         flows.truncate(MAX_FLOWS);
         flows
     }
@@ -161,10 +161,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_flow_is_among_those_that_are_shown() {
+    fn a_failed_or_lagging_flow_is_among_those_that_are_shown() {
         let flow = |number| Flow { error: (number == MAX_FLOWS).then(String::new), ..Flow::default() };
         let shown = Flow::shown((0..=MAX_FLOWS).map(flow));
         assert!(shown.len() == MAX_FLOWS && shown[0].error.is_some());
+        let slot = |bytes| Flow { retained_bytes: Some(bytes), safe_bytes: Some(199), ..Flow::default() };
+        assert_eq!(Flow::shown((0..=200).map(slot))[0], slot(200));
     }
 
     #[test]
