@@ -317,7 +317,7 @@ fn the_server_does_not_start_without_threads_for_all_connections() {
             "--nproc=4000",
             &crate::harness::binary(),
             "dev",
-            "--max-connections=2000",
+            "--max-connections=1800",
             "--data-dir",
         ])
         .arg(directory.path())

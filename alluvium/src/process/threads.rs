@@ -11,6 +11,10 @@ use super::cgroup;
 const SPARE_THREADS: usize = 64;
 /// One of the runtime, and one for a large query or an import.
 const THREADS_PER_CONNECTION: usize = 2;
+/// The sessions of a primary that have no connection: 16 jobs, and 64 subscriptions that each copy two tables.
+const WORKER_SESSIONS: usize = 16 + 64 * 2;
+/// A subscription also keeps its own thread during its copies.
+const WORKER_THREADS: usize = WORKER_SESSIONS * THREADS_PER_CONNECTION + 64;
 
 /// The lowest limit, with its name.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +26,7 @@ pub fn check(computes: u32, max_connections: usize) -> Result<(), String> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // The runtime has a worker for each core, and so has the columnar engine of each compute.
     let of_compute = max_connections.saturating_mul(THREADS_PER_CONNECTION).saturating_add(SPARE_THREADS + cores);
-    let needed = of_compute.saturating_mul(computes as usize).saturating_add(SPARE_THREADS + cores);
+    let needed = of_compute.saturating_mul(computes as usize).saturating_add(WORKER_THREADS + SPARE_THREADS + cores);
     match lowest_limit(&read("/proc/self/limits"), &read("/proc/self/cgroup"), Path::new("/sys/fs/cgroup")) {
         Some(Limit(threads, name)) if threads < needed as u64 => {
             let options = if computes > 1 { "--max-connections or --replicas" } else { "--max-connections" };
