@@ -8,9 +8,16 @@ pub(crate) fn has_schema(server: &mut Server) -> Result<bool> {
     server.exists("SELECT 1 FROM pg_namespace WHERE nspname = 'alluvium'")
 }
 
+/// Whether the source's schema belongs to a superuser. Another role could have created it since the check, to forge statements.
+fn has_trusted_schema(source: &mut Server) -> Result<bool> {
+    source.exists(
+        "SELECT 1 FROM pg_namespace JOIN pg_roles r ON r.oid = nspowner WHERE nspname = 'alluvium' AND rolsuper",
+    )
+}
+
 /// Makes the source record its DDL.
 pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
-    if has_schema(source)? { Ok(()) } else { source.run(include_str!("sql/capture_ddl.sql")) }
+    if has_trusted_schema(source)? { Ok(()) } else { source.run(include_str!("sql/capture_ddl.sql")) }
 }
 
 /// Makes the source execute the DDL of a subscription, and no longer record any.

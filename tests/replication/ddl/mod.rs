@@ -96,9 +96,14 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     run(source, &format!("{SCHEMA};\n{CAPTURE} CREATE PUBLICATION p FOR ALL TABLES"));
     run(target, SCHEMA);
     subscribe(source, target, "WITH (ddl_role = postgres)");
+    run(source, "SELECT pg_create_logical_replication_slot('seen', 'test_decoding')");
     migrate(source, target, "ALTER ROLE migrator PASSWORD 'sesame'\\; CREATE TABLE last ();");
-    assert_eq!(run(source, "SELECT count(*) FROM alluvium.ddl WHERE statement ~ 'sesame'"), "0");
-    assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("42501"));
+    assert_eq!(
+        run(source, "SELECT bool_or(data ~ 'sesame') FROM pg_logical_slot_get_changes('seen', NULL, NULL)"),
+        "f"
+    );
+    assert_eq!(run(source, "ALTER ROLE migrator BYPASSRLS; SET ROLE migrator; SELECT count(*) FROM alluvium.ddl"), "0");
+    assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("23514"));
     for (statement, reason) in [
         ("DO $$ BEGIN EXECUTE 'CREATE SCHEMA a; CREATE SCHEMA b'; END $$", "text is unknown"),
         ("ALTER TABLE account ADD luck float DEFAULT random()", "cannot be computed again"),

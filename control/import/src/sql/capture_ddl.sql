@@ -3,8 +3,18 @@
 CREATE SCHEMA alluvium;
 CREATE TABLE alluvium.ddl (role text, settings text, statement text);
 -- The triggers run with the rights of each statement's role, which can record statements only in its own name.
-ALTER TABLE alluvium.ddl REPLICA IDENTITY FULL, ENABLE ROW LEVEL SECURITY;
-CREATE POLICY own_role ON alluvium.ddl FOR INSERT WITH CHECK (role = current_user);
+-- A policy would not bind a role with BYPASSRLS.
+ALTER TABLE alluvium.ddl REPLICA IDENTITY FULL, ADD CONSTRAINT own_role CHECK (role IS NOT DISTINCT FROM current_user);
+
+-- Only the log needs the rows. The table stays empty, so every role that runs pg_dump may read it.
+CREATE FUNCTION alluvium.discard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    DELETE FROM alluvium.ddl WHERE ctid = NEW.ctid;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER discard AFTER INSERT ON alluvium.ddl FOR EACH ROW EXECUTE FUNCTION alluvium.discard();
+ALTER TABLE alluvium.ddl ENABLE ALWAYS TRIGGER discard;
 
 -- The statements of a query string that fire event triggers. NULL if counting their events would not tell which one is running.
 CREATE FUNCTION alluvium.statements(query text) RETURNS text[] LANGUAGE plpgsql STRICT AS $body$
@@ -154,7 +164,7 @@ DECLARE
     is_start bool := event = 'ddl_command_start';
     settings jsonb; keyless regclass;
 BEGIN
-    IF current_setting('alluvium.publish_ddl', true) = 'off' THEN
+    IF current_setting('alluvium.publish_ddl', true) = 'off' AND (SELECT rolsuper FROM pg_roles WHERE rolname = session_user) THEN
         RETURN;
     ELSIF is_extension AND event LIKE 'ddl%' THEN
         PERFORM alluvium.swap('extension', CASE WHEN is_start THEN 'running' ELSE '' END);
@@ -198,6 +208,7 @@ BEGIN
 END $$;
 
 GRANT USAGE ON SCHEMA alluvium TO PUBLIC;
+GRANT SELECT ON ALL TABLES IN SCHEMA alluvium TO PUBLIC;
 GRANT INSERT ON alluvium.ddl TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA alluvium TO PUBLIC;
 CREATE EVENT TRIGGER alluvium_ddl_start ON ddl_command_start EXECUTE FUNCTION alluvium.capture_ddl();
