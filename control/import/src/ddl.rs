@@ -35,11 +35,19 @@ pub(crate) fn start_executing(source: &mut Server, subscription: &str) -> Result
     ))
 }
 
-/// Drops the schema, unless another publication of the target needs it.
+/// Drops the schema, unless another publication of the target needs it. Tables of the source get back their replica identities.
 pub(crate) fn remove(server: &mut Server) -> Result<()> {
     let side = server.side;
     match side {
-        Side::Source => server.run("DROP SCHEMA IF EXISTS alluvium CASCADE"),
+        Side::Source if !has_trusted_schema(server)? => Ok(()),
+        Side::Source => {
+            let keyless =
+                "SELECT oid::regclass FROM pg_class JOIN alluvium.keyless ON relid = oid WHERE relreplident = 'f'";
+            for table in server.names(keyless)? {
+                server.alter_busy_table(&table, &format!("ALTER TABLE ONLY {table} REPLICA IDENTITY DEFAULT"))?;
+            }
+            server.run("DROP SCHEMA alluvium CASCADE")
+        }
         Side::Target if server.exists("SELECT 1 FROM alluvium_publications WHERE ddl")? => Ok(()),
         Side::Target => server.run("DROP TABLE IF EXISTS alluvium.ddl; DROP SCHEMA IF EXISTS alluvium"),
     }

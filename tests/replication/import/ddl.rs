@@ -12,6 +12,12 @@ fn schema_changes_follow_the_writes_there_and_back() {
         moving.source,
         "CREATE TABLE there (id serial PRIMARY KEY); INSERT INTO there DEFAULT VALUES; ALTER TABLE there ADD a int DEFAULT 7",
     );
+    run(
+        moving.source,
+        "CREATE TABLE loose (id int); CREATE TABLE keyed (id int); ALTER TABLE keyed ADD PRIMARY KEY (id)",
+    );
+    let identities = "SELECT relreplident FROM pg_class WHERE relname IN ('keyed', 'loose') ORDER BY relname";
+    assert_eq!(run(moving.source, identities), "d\nf");
     moving.ctl(&["verify"]);
     moving.ctl(&CUTOVER);
     moving.at_target(
@@ -19,6 +25,7 @@ fn schema_changes_follow_the_writes_there_and_back() {
     );
     moving.ctl(&["rollback"]);
     moving.ctl(&["abort"]);
+    assert_eq!(run(moving.source, &format!("{identities}; DROP TABLE loose, keyed")), "d\nd");
     assert_eq!(run(moving.source, "TABLE back ORDER BY id; DROP TABLE there, back"), "1|7|\n2|7|new");
     assert_eq!(moving.source_definitions(), before);
 }

@@ -157,12 +157,46 @@ BEGIN
     END IF;
 END $$;
 
+-- The tables that owe their REPLICA IDENTITY FULL to these triggers. It is unlogged so that it is not published.
+CREATE UNLOGGED TABLE alluvium.keyless (relid oid PRIMARY KEY);
+
+CREATE FUNCTION alluvium.mark_keyless(relation oid, is_keyless bool) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF (SELECT pg_has_role(session_user, relowner, 'MEMBER') FROM pg_class WHERE oid = relation) THEN
+        DELETE FROM alluvium.keyless WHERE relid = relation;
+        INSERT INTO alluvium.keyless SELECT relation WHERE is_keyless;
+    END IF;
+END $$;
+
+-- A published table without a replica identity would refuse UPDATE and DELETE. So it has FULL until it gets a primary key.
+CREATE FUNCTION alluvium.adjust_identities() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    relation regclass; identity "char"; has_key bool; is_marked bool;
+BEGIN
+    FOR relation, identity, has_key, is_marked IN
+        SELECT DISTINCT c.oid, c.relreplident, EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),
+            c.oid IN (TABLE alluvium.keyless)
+        FROM pg_event_trigger_ddl_commands() LEFT JOIN pg_partition_tree(objid) ON true JOIN pg_class c ON c.oid = coalesce(relid, objid)
+        WHERE (c.relkind, c.relpersistence) = ('r', 'p') AND pg_has_role(c.relowner, 'USAGE')
+    LOOP
+        IF identity = 'd' AND NOT has_key THEN
+            EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', relation);
+            PERFORM alluvium.mark_keyless(relation, true);
+        ELSIF is_marked AND (identity <> 'f' OR current_query() ~* 'replica\s+identity') THEN
+            PERFORM alluvium.mark_keyless(relation, false);
+        ELSIF is_marked AND has_key THEN
+            EXECUTE format('ALTER TABLE %s REPLICA IDENTITY DEFAULT', relation);
+        END IF;
+    END LOOP;
+END $$;
+
 CREATE FUNCTION alluvium.handle(event text, tag text, stack text, path name[], conforming text) RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET row_security = on AS $$
 DECLARE
     is_extension bool := tag IN ('CREATE EXTENSION', 'ALTER EXTENSION');
     is_start bool := event = 'ddl_command_start';
-    settings jsonb; keyless regclass;
+    settings jsonb;
 BEGIN
     IF current_setting('alluvium.publish_ddl', true) = 'off' AND (SELECT rolsuper FROM pg_roles WHERE rolname = session_user) THEN
         RETURN;
@@ -187,14 +221,8 @@ BEGIN
             'default_text_search_config', 'extra_float_digits', 'transform_null_equals']) name;
         PERFORM alluvium.record(tag, substring(stack FROM '\n(.*)'), settings);
     END IF;
-    -- A published table without a replica identity would refuse UPDATE and DELETE.
     IF event = 'ddl_command_end' AND tag ~ 'TABLE|SELECT INTO|CREATE SCHEMA' THEN
-        FOR keyless IN SELECT DISTINCT c.oid FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid
-            WHERE (c.relkind, c.relpersistence, c.relreplident) = ('r', 'p', 'd') AND pg_get_replica_identity_index(c.oid) IS NULL
-                AND pg_has_role(c.relowner, 'USAGE')
-        LOOP
-            EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL', keyless);
-        END LOOP;
+        PERFORM alluvium.adjust_identities();
     END IF;
 END $$;
 
