@@ -85,7 +85,19 @@ fn migrations_reach_postgres() {
     run(source.address, &format!("{SCHEMA}; {PUBLICATION}"));
     run(target.address, &format!("{SCHEMA};\n{EXECUTE}"));
     subscribe(source.address, target.address, "");
+    // The cursor would be read at the commit, as the subscription's owner.
+    let attack = "SET ROLE migrator; CREATE TABLE bait AS SELECT 1 AS n;
+        CREATE FUNCTION promote() RETURNS void LANGUAGE plpgsql AS $$BEGIN ALTER ROLE migrator SUPERUSER; END$$;
+        CREATE FUNCTION plant() RETURNS bool LANGUAGE plpgsql AS $$BEGIN
+            IF current_setting('session_replication_role') = 'replica' THEN
+                EXECUTE 'DECLARE c CURSOR WITH HOLD FOR SELECT public.promote()';
+            END IF;
+            RETURN true;
+        EXCEPTION WHEN insufficient_privilege THEN RETURN true; END$$;
+        ALTER TABLE bait ADD CHECK (plant())";
+    run(source.address, attack);
     migrate(source.address, target.address, REWRITES);
+    assert_eq!(run(target.address, "SELECT rolsuper FROM pg_roles WHERE rolname = 'migrator'"), "f");
 }
 
 #[test]

@@ -1,15 +1,20 @@
 -- Lets PostgreSQL 14 or later execute the DDL of an Alluvium publication. Run it as a superuser before CREATE SUBSCRIPTION.
 CREATE SCHEMA IF NOT EXISTS alluvium;
-ALTER SCHEMA alluvium OWNER TO CURRENT_USER;
 CREATE TABLE IF NOT EXISTS alluvium.ddl (role text, settings text, statement text);
-ALTER TABLE alluvium.ddl OWNER TO CURRENT_USER;
+
+-- It keeps the view below from depending on alluvium.run, which DROP OWNED may remove.
+CREATE OR REPLACE FUNCTION alluvium.call_run(settings json, statement text) RETURNS bool LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM alluvium.run(settings, statement);
+    RETURN true;
+END $$;
 
 CREATE OR REPLACE FUNCTION alluvium.execute_ddl() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     subscription oid := (SELECT subid FROM pg_stat_subscription WHERE pid = pg_backend_pid() AND relid IS NULL);
     known oid[] := ARRAY(SELECT oid FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p');
-    saved json := (
-        SELECT json_object_agg(name, current_setting(name)) FROM json_object_keys(NEW.settings::json) name WHERE name <> 'search_path');
+    -- A concurrent refresh needs a temporary table, which a security-restricted operation cannot create.
+    statement text := regexp_replace(NEW.statement, '^(REFRESH MATERIALIZED VIEW) CONCURRENTLY ', '\1 ');
 BEGIN
     IF subscription IS NULL THEN
         RAISE 'only a subscription can execute replicated DDL';
@@ -21,11 +26,15 @@ BEGIN
         PERFORM set_config(key, value, true) FROM json_each_text(settings);
         EXECUTE statement;
     END $run$;
+    -- Code of another role, which the statement may reach, must not call it.
+    EXECUTE 'REVOKE ALL ON FUNCTION alluvium.run FROM PUBLIC' || coalesce((
+        SELECT string_agg(', ' || grantee::regrole, '') FROM pg_proc, aclexplode(proacl) WHERE oid = to_regproc('alluvium.run') AND grantee <> 0), '');
     EXECUTE format('ALTER FUNCTION alluvium.run OWNER TO %I', NEW.role);
-    PERFORM alluvium.run(NEW.settings::json, NEW.statement);
-    SET search_path = '';
+    -- The query of a materialized view is a security-restricted operation. So the statement can leave no setting, cursor, deferred
+    -- trigger or temporary object that would later run its code as the subscription's owner.
+    EXECUTE format('CREATE MATERIALIZED VIEW alluvium.running AS SELECT alluvium.call_run(%L::json, %L::text)', NEW.settings, statement);
+    DROP MATERIALIZED VIEW alluvium.running;
     DROP FUNCTION IF EXISTS alluvium.run;
-    PERFORM set_config(key, value, true) FROM json_each_text(saved);
 
     -- The effect of REFRESH PUBLICATION WITH (copy_data = false), which cannot run in a transaction. A later refresh would miss rows.
     INSERT INTO pg_catalog.pg_subscription_rel (srsubid, srrelid, srsubstate)
@@ -37,5 +46,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION alluvium.execute_ddl FROM PUBLIC;
 
-CREATE OR REPLACE TRIGGER execute_ddl BEFORE INSERT ON alluvium.ddl FOR EACH ROW EXECUTE FUNCTION alluvium.execute_ddl();
-ALTER TABLE alluvium.ddl ENABLE REPLICA TRIGGER execute_ddl;
+DO $$ BEGIN
+    IF EXISTS (
+        SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid IN (relowner, nspowner)
+        WHERE nspname = 'alluvium' AND NOT rolsuper)
+    THEN
+        RAISE 'the schema alluvium and its tables must belong to superusers';
+    END IF;
+    CREATE OR REPLACE TRIGGER execute_ddl BEFORE INSERT ON alluvium.ddl FOR EACH ROW EXECUTE FUNCTION alluvium.execute_ddl();
+    ALTER TABLE alluvium.ddl ENABLE REPLICA TRIGGER execute_ddl;
+END $$;
