@@ -6,7 +6,10 @@ use super::{CUTOVER, Move, run};
 fn schema_changes_follow_the_writes_there_and_back() {
     let moving = Move::new("postgres", "moved");
     let before = moving.source_definitions();
-    moving.fails(&["--follow-ddl", "--unkeyed", "copy"], &["--follow-ddl publishes all tables"]);
+    moving.fails(
+        &["--follow-ddl", "--unkeyed", "copy"],
+        &["--follow-ddl publishes all tables", "run code as a superuser"],
+    );
     moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
     run(
         moving.source,
@@ -24,6 +27,7 @@ fn schema_changes_follow_the_writes_there_and_back() {
         "ALTER TABLE there ADD b text; INSERT INTO there (b) VALUES ('new'); CREATE TABLE back AS TABLE there",
     );
     moving.ctl(&["rollback"]);
+    assert_eq!(run(moving.source, "SELECT count(*) FROM pg_roles WHERE rolsuper AND rolname ~ '^alluvium'"), "0");
     moving.ctl(&["abort"]);
     assert_eq!(run(moving.source, &format!("{identities}; DROP TABLE loose, keyed")), "d\nd");
     assert_eq!(run(moving.source, "TABLE back ORDER BY id; DROP TABLE there, back"), "1|7|\n2|7|new");

@@ -230,6 +230,15 @@ impl<'a> Check<'a> {
         if ddl::has_schema(&mut self.source)? {
             self.add(Level::Error, "--follow-ddl", "needs the name of the source's schema alluvium");
         }
+        for name in self.source.names("SELECT pubname FROM pg_publication WHERE puballtables")? {
+            let text = "would publish alluvium.ddl of --follow-ddl, which stops a subscriber that lacks this table";
+            self.add(Level::Warning, &format!("publication {name}"), text);
+        }
+        if self.source.version < 16 {
+            let text =
+                "lets roles that create tables at the target run code as a superuser at the source, on the way back";
+            self.add(Level::Warning, "--follow-ddl", text);
+        }
         for extension in self.source.names("SELECT extname FROM pg_extension WHERE extconfig IS NOT NULL")? {
             self.add(Level::Error, &extension, "has tables of its own, which --follow-ddl would publish");
         }

@@ -262,6 +262,8 @@ impl Import<'_> {
                 ddl::start_executing(stream.from, &way_back)?;
             }
             stream.from.run(&format!("ALTER SUBSCRIPTION {way_back} ENABLE"))?;
+        } else if old == Side::Target && stream.carries_ddl {
+            stream.to.run(&format!("DROP ROLE IF EXISTS {way_back}"))?;
         }
         fence::drop_triggers(stream.to)
     }
