@@ -163,7 +163,8 @@ impl HeldChanges {
             tables[table].1.queue(&change, cx.statement(), cx.eval())
         };
         let (mut cursor, mut memory, mut awaited) = (RowCursor::default(), cx.work_memory(), Vec::new());
-        if memory.try_grow(changed_keys * BYTES_PER_KEY) {
+        // An empty reservation grants any size at once.
+        if (0..changed_keys).all(|_| memory.try_grow(BYTES_PER_KEY)) {
             let emit = |number| queue(updates.row(number, &mut cursor)?, 1);
             awaited = in_order(updates.len(), &handovers(keys, cx)?, emit)?;
         }
