@@ -105,6 +105,8 @@ async fn kills_of_the_primary_the_source_and_the_link_lose_nothing() {
                 start_load(&peer);
             }
         }
+        // The tables agree only once the stream has passed the snapshots of both copies.
+        wait_for_rows(target, "SELECT DISTINCT state FROM alluvium_subscription_tables", "ready");
         let written = run(source, "SELECT count(*) + 20 FROM history");
         wait_for_rows(target, &format!("SELECT count(*) > {written} FROM history"), "t");
         assert_eq!(run(target, "SELECT (SELECT sum(n) FROM account) - count(*) FROM history"), "0");
