@@ -190,3 +190,12 @@ fn local_ddl_takes_effect_between_changes_and_policies_hold_for_its_code() {
     }
     pair.wait_for("errors, (SELECT count(*) FROM alluvium_check())", "0|0");
 }
+
+#[test]
+fn parallel_copies_fit_into_memory_and_need_no_room_for_uncommitted_writes() {
+    let pair = Pair::start("CREATE TABLE a (id int PRIMARY KEY, pad char(900)); CREATE TABLE b (LIKE a INCLUDING ALL)");
+    let pair = pair.restart(|data| Program::start_with(data, &["--memory", "256MiB", "--spill-limit", "1MiB"]));
+    run(pair.source, "INSERT INTO a SELECT generate_series(1, 60000), ''; INSERT INTO b TABLE a");
+    pair.subscribe();
+    pair.wait_for("errors, (SELECT sum(copied_rows) FROM alluvium_subscription_tables)", "0|120000");
+}

@@ -34,6 +34,9 @@ const SETTINGS: [(&str, &str); 6] = [
     ("alluvium.columnar", "off"),
 ];
 
+/// The `work_mem` of all copy jobs of a subscription is at most this part of the server's memory. A load may hold a few times as much.
+const COPY_MEMORY_SHARE: usize = 16;
+
 /// A session of a subscription's owner. Its calls block, and need the stack of a statement. After an error it must be dropped.
 pub struct WorkerSession {
     pub(super) session: Session,
@@ -100,6 +103,7 @@ impl WorkerSession {
         snapshot: Lsn,
         read: &mut dyn FnMut() -> Result<Option<Bytes>>,
     ) -> Result<()> {
+        self.limit_copy_memory()?;
         let runner = self.runner()?;
         let has_new_trees = renew_trees_if_empty(&runner, *oid)?;
         let target = Target::new(lock_table(&runner, *oid, name)?, name, columns, &[])?;
@@ -132,6 +136,15 @@ impl WorkerSession {
         self.with_progress(|rows| rows.put_table(*oid, Some(copied)))?;
         self.commit_from(snapshot)?;
         self.monitor.lock().copies.remove(oid);
+        Ok(())
+    }
+
+    fn limit_copy_memory(&self) -> Result<()> {
+        let context = &self.session.context;
+        let share = alluvium_base::memory::limit_bytes() / COPY_MEMORY_SHARE / usize::from(self.subscription.copy_jobs);
+        let bytes = share.min(context.settings.lock().typed().work_mem_bytes);
+        context.settings.lock().set("work_mem", &format!("{}kB", bytes >> 10), Scope::Startup)?;
+        context.settings_changed();
         Ok(())
     }
 
