@@ -160,9 +160,10 @@ fn the_pages_of_a_cold_backlog_are_loaded_in_batches() {
     let pair = pair.restart(|data| Program::start_with(data, &["--autovacuum", "off"]));
     run(pair.target, "ALTER SUBSCRIPTION s ENABLE");
     pair.wait_for("transactions >= 500", "t");
-    let [misses, trips] =
-        ["misses", "round_trips"].map(|name| pair.program.metric(&format!("alluvium_cache_{name}_total")));
-    assert!(misses > 300.0 && trips < 100.0, "{misses} misses in {trips} round trips");
+    // Metrics are refreshed once a second.
+    crate::replication::capture::wait_until(|| pair.program.metric("alluvium_cache_misses_total") > 300.0);
+    let trips = pair.program.metric("alluvium_cache_round_trips_total");
+    assert!(trips < 100.0, "{trips} round trips");
     wait_for_rows(pair.target, "SELECT sum(n) FROM t", "500");
 }
 
@@ -196,6 +197,8 @@ fn parallel_copies_fit_into_memory_and_need_no_room_for_uncommitted_writes() {
     let pair = Pair::start("CREATE TABLE a (id int PRIMARY KEY, pad char(900)); CREATE TABLE b (LIKE a INCLUDING ALL)");
     let pair = pair.restart(|data| Program::start_with(data, &["--memory", "256MiB", "--spill-limit", "1MiB"]));
     run(pair.source, "INSERT INTO a SELECT generate_series(1, 60000), ''; INSERT INTO b TABLE a");
+    // A synchronized scan would begin where this one stops.
+    run(pair.source, "SELECT pad FROM a OFFSET 30000 LIMIT 1");
     pair.subscribe();
     pair.wait_for("errors, (SELECT sum(copied_rows) FROM alluvium_subscription_tables)", "0|120000");
 }

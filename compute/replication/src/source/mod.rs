@@ -20,13 +20,15 @@ use crate::client::{Client, ConnectionString, Row, violation};
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings that make the text of values exact, and keep the defaults of the source's role from cutting a copy short.
-const PARAMETERS: [(&str, &str); 10] = [
+const PARAMETERS: [(&str, &str); 11] = [
     ("replication", "database"),
     ("DateStyle", "ISO"),
     ("IntervalStyle", "postgres"),
     ("extra_float_digits", "3"),
     ("search_path", "pg_catalog"),
     ("row_security", "off"),
+    // A repeated copy would begin in the middle of the table, and rows that come after higher keys are not loaded in bulk.
+    ("synchronize_seqscans", "off"),
     ("statement_timeout", "0"),
     ("lock_timeout", "0"),
     ("idle_in_transaction_session_timeout", "0"),
