@@ -38,6 +38,7 @@ impl Session {
         };
         let (runner, engine) = (self.runner()?.clone(), Arc::clone(self.engine_for("COPY from the object store")?));
         let table = self.lock_for_new_files(name, columns)?;
+        let listing = engine.list(url.path(), &self.context.interrupt)?;
         let ledger = match table.ledger {
             Some(ledger) => ledger,
             None => {
@@ -45,7 +46,6 @@ impl Session {
                 runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?
             }
         };
-        let listing = engine.list(url.path(), &self.context.interrupt)?;
         let mut run =
             Run { session: self, runner, statement, options, listing, table: (name, table.oid), ledger, rows: 0 };
         run.load_all(url.root, max_files)?;
