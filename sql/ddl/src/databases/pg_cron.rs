@@ -13,6 +13,7 @@ use alluvium_catalog::{Catalog, ExtensionMember, Function, Grant, Oid, Relation,
 use alluvium_syntax::ast::{Ddl, Statement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use parking_lot::Mutex;
 
 use crate::DdlContext;
 use crate::security::owned::relations;
@@ -25,7 +26,15 @@ const DUMPED: &[&str] = &["job", "job_run_details", "jobid_seq", "runid_seq"];
 /// Runs the script, and returns the objects that it has created.
 pub(super) fn install(work: &mut DdlTransaction<'_>) -> Result<Vec<ExtensionMember>> {
     let (search_path, spill_space) = (["pg_catalog".to_owned()], work.context.spill_space.clone());
-    let context = DdlContext { search_path: &search_path, role: BOOTSTRAP_ROLE_OID, spill_space, ..*work.context };
+    // As in PostgreSQL, the notices of a script are not shown.
+    let notices = Mutex::default();
+    let context = DdlContext {
+        notices: &notices,
+        search_path: &search_path,
+        role: BOOTSTRAP_ROLE_OID,
+        spill_space,
+        ..*work.context
+    };
     let (script, mut grants) = (alluvium_syntax::parse(SCRIPT)?, Vec::new());
     for parsed in &script {
         let Statement::Ddl(statement) = &parsed.ast else { return Err(SqlError::internal("the script has only DDL")) };

@@ -100,9 +100,19 @@ impl Calendar {
         has(self.months, date.month) && if self.needs_both_days { in_month && in_week } else { in_month || in_week }
     }
 
+    /// The next day that is worth a look. Months without a match are skipped, or a schedule for February 30 would be slow to refute.
+    fn day_after(&self, days: i64) -> i64 {
+        let date = civil_from_days(days);
+        let length = days_in_month(date.year, date.month);
+        let has_more =
+            !self.needs_both_days || self.days.is_none_or(|set| (set & ((2_u64 << length) - 1)) >> date.day > 1);
+        days + 1 + if has(self.months, date.month) && has_more { 0 } else { i64::from(length - date.day) }
+    }
+
     fn next(&self, after_us: i64) -> Option<i64> {
         let today = after_us.div_euclid(DAY_US);
-        (today..today + SEARCHED_DAYS).filter(|day| self.has_day(*day)).find_map(|day| {
+        let days = std::iter::successors(Some(today), |day| Some(self.day_after(*day)));
+        days.take_while(|day| *day < today + SEARCHED_DAYS).filter(|day| self.has_day(*day)).find_map(|day| {
             let minutes =
                 (0..24 * 60_u32).filter(|minute| has(self.hours, minute / 60) && has(self.minutes, minute % 60));
             let time_us = |minute: u32| day.saturating_mul(DAY_US).saturating_add(i64::from(minute) * MINUTE_US);

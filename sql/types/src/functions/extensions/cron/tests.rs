@@ -14,6 +14,8 @@ fn the_next_run_is_that_of_cron() {
         ("0 0 13 * 5", 6 * DAY_US),
         ("0 0 */2 * 0", 8 * DAY_US),
         ("0 0 $ feb *", 59 * DAY_US),
+        ("0 0 29 2 *", 59 * DAY_US),
+        ("0 0 31 2,3 *", 90 * DAY_US),
         ("@yearly", 366 * DAY_US),
     ] {
         assert_eq!(next_run(schedule, 0).unwrap(), Some(expected_us), "{schedule}");
