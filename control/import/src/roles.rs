@@ -49,6 +49,8 @@ impl Globals {
     ) -> Result<Self> {
         let existing = target.names("SELECT rolname FROM pg_roles")?;
         let is_foreign = |name: &str| existing.contains(name) && !applied.contains_key(&format!("ROLE {name}"));
+        let superusers = "SELECT rolname FROM pg_roles WHERE rolsuper";
+        let promoted = &target.names(superusers)? - &source.names(superusers)?;
         let has_passwords = source.exists("SELECT 1 WHERE has_table_privilege('pg_authid', 'SELECT')")?;
         let catalog = if has_passwords { "pg_authid" } else { "pg_roles" };
         let mut globals = Self::default();
@@ -59,6 +61,9 @@ impl Globals {
             let (label, alter) = (format!("ROLE {name}"), format!("ALTER ROLE {}", escape_identifier(name)));
             if is_foreign(name) {
                 globals.warn(&label, "exists at the target, and keeps its password and attributes there");
+                if promoted.contains(name) {
+                    globals.warn(&label, "is a superuser only at the target, which its members, views and definer functions gain");
+                }
                 continue;
             }
             let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$"));

@@ -17,8 +17,10 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
          CREATE TABLE tagged (id text PRIMARY KEY, tags text[]); CREATE INDEX ON tagged USING gin (tags);
          INSERT INTO tagged VALUES (repeat('x', 2600)); ALTER TABLE orders_0 ENABLE ALWAYS TRIGGER record;
          SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'x' IN ROLE shop;
+         CREATE FUNCTION valid(int) RETURNS bool LANGUAGE sql AS 'SELECT true'; ALTER TABLE deferred ADD CHECK (valid(id));
          ALTER TABLE customers FORCE ROW LEVEL SECURITY",
     );
+    run(import.target, "CREATE ROLE readers SUPERUSER");
     let before = import.source_definitions();
     let findings = [
         r#"error: "public"."audit": has no replica identity"#,
@@ -32,6 +34,8 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
         r#"warning: "public"."recent": is unlogged"#,
         r#"warning: "public"."derived": would have a generated column"#,
         r#"warning: "public"."tagged": has primary keys that may be too long"#,
+        "warning: FUNCTION public.valid(integer)",
+        "warning: ROLE readers: is a superuser only at the target",
         "warning: ROLE legacy: has an MD5 password",
     ];
     let text = import.fails(&["--check", "--jobs", "16", "--source-route", "port=1"], &findings);

@@ -41,6 +41,13 @@ UNION ALL SELECT 'warning', 'pg_cron', 'is imported without its history, its tim
     FROM pg_extension WHERE extname = 'pg_cron'
 UNION ALL SELECT 'warning', 'pg_cron', format('keeps its jobs in database %s, so they are not imported', setting)
     FROM pg_settings WHERE name = 'cron.database_name' AND setting <> current_database()
+UNION ALL SELECT 'warning', 'FUNCTION ' || p.oid::regprocedure,
+        'runs for imported rows with an empty search_path; if it has unqualified names, use ALTER FUNCTION ... SET search_path'
+    FROM pg_proc p JOIN pg_language l ON l.oid = prolang
+    WHERE lanname IN ('sql', 'plpgsql') AND prosqlbody IS NULL AND coalesce(proconfig::text, '') !~ 'search_path=' AND p.oid IN (
+        SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND (
+            classid IN ('pg_constraint'::regclass, 'pg_class'::regclass) OR classid = 'pg_attrdef'::regclass AND objid IN (
+                SELECT d.oid FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE attgenerated <> '')))
 UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
     FROM pg_settings WHERE name = 'TimeZone' AND source = 'configuration file' AND reset_val !~ '(UTC|GMT)$'
 UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
