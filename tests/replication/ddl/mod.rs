@@ -69,12 +69,16 @@ fn migrations_reach_alluvium_once_it_accepts_them() {
     run(target, "ALTER SUBSCRIPTION s SET (ddl_role = postgres)");
     assert_eq!(run(target, "SELECT origin, copy_jobs, ddl_role FROM alluvium_subscriptions"), "any|1|postgres");
     migrate(source, target, REWRITES);
-    for (address, omitted) in
-        [(source, "PUBLICATION p SET (ddl = true)"), (target, "SUBSCRIPTION s SET (ddl_role = postgres)")]
-    {
+    run(target, "ALTER SUBSCRIPTION s SET (origin = none)");
+    for (address, options, expected) in [
+        (source, "SELECT ddl FROM alluvium_publications", "t"),
+        (target, "SELECT origin, ddl_role FROM alluvium_subscriptions", "none|postgres"),
+    ] {
         let mut dump = std::process::Command::new(peer_programs().join("pg_dump"));
-        let output = dump.arg("-s").arg(connection_string(address)).output().expect("it starts");
-        assert!(String::from_utf8_lossy(&output.stderr).contains(omitted), "{omitted}");
+        let script = succeeded("pg_dump", dump.arg("-s").arg(connection_string(address)).output().expect("it starts"));
+        let quiet = script.replace("client_min_messages = warning", "client_min_messages = error");
+        let restored = run(address, &format!("CREATE DATABASE restored;\n\\c restored\n{quiet}\n{options}"));
+        assert_eq!(restored.lines().last(), Some(expected));
     }
 }
 

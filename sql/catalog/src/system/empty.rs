@@ -30,9 +30,6 @@ system_views! { "pg_catalog"
     3576 pg_transform = empty {
         oid: OID, trftype: OID, trflang: OID, trffromsql: REGPROC, trftosql: REGPROC
     }
-    3596 pg_seclabel = empty {
-        objoid: OID, classoid: OID, objsubid: INT4, provider: TEXT, label: TEXT
-    }
     3592 pg_shseclabel = empty {
         objoid: OID, classoid: OID, provider: TEXT, label: TEXT
     }
@@ -47,10 +44,6 @@ system_views! { "pg_catalog"
     }
     12090 pg_prepared_xacts = empty {
         transaction: XID, gid: TEXT, prepared: TIMESTAMPTZ, owner: NAME, database: NAME
-    }
-    12099 pg_seclabels = empty {
-        objoid: OID, classoid: OID, objsubid: INT4, objtype: TEXT, objnamespace: OID, objname: TEXT, provider: TEXT,
-        label: TEXT
     }
     12327 pg_user_mappings = empty {
         umid: OID, srvid: OID, srvname: NAME, umuser: OID, usename: NAME, umoptions: TEXT_ARRAY

@@ -1,4 +1,4 @@
-//! `pg_publication` with its related views, and `pg_subscription`.
+//! `pg_publication` with its related views, `pg_subscription`, and the security labels by which dumps keep their further options.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::text::quote_identifier;
@@ -8,7 +8,7 @@ use crate::stored::{Definition, Deparser};
 use crate::system::SystemContext;
 use crate::system::listings::schema;
 use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
-use crate::{PublishedActions, Table};
+use crate::{Catalog, Oid, PublishedActions, Table};
 
 system_views! { "pg_catalog"
     6104 pg_publication = pg_publication {
@@ -28,6 +28,13 @@ system_views! { "pg_catalog"
         oid: OID, subdbid: OID, subskiplsn: PG_LSN, subname: NAME, subowner: OID, subenabled: BOOL, subbinary: BOOL,
         substream: BOOL, subtwophasestate: INTERNAL_CHAR, subdisableonerr: BOOL, subconninfo: TEXT,
         subslotname: NAME, subsynccommit: TEXT, subpublications: TEXT_ARRAY
+    }
+    3596 pg_seclabel = pg_seclabel {
+        objoid: OID, classoid: OID, objsubid: INT4, provider: TEXT, label: TEXT
+    }
+    12099 pg_seclabels = pg_seclabels {
+        objoid: OID, classoid: OID, objsubid: INT4, objtype: TEXT, objnamespace: OID, objname: TEXT, provider: TEXT,
+        label: TEXT
     }
     12922 alluvium_publications = alluvium_publications {
         pubid: OID, pubname: NAME, ddl: BOOL
@@ -57,20 +64,8 @@ impl Deparser<'_> {
     }
 }
 
-/// Tells the user of `pg_dump` about an option that PostgreSQL 15 lacks, and that the dump will therefore omit.
-fn note_undumped(context: &SystemContext<'_>, kind: &str, name: &str, option: &str) {
-    if context.information().setting("application_name").is_ok_and(|client| client == "pg_dump") {
-        let name = quote_identifier(name);
-        let message = format!("the dump omits an option; after a restore, run: ALTER {kind} {name} SET ({option})");
-        context.eval.session.notice(SqlError::new(SqlState::WARNING, message));
-    }
-}
-
 fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.publications() {
-        if found.ddl {
-            note_undumped(context, "PUBLICATION", &found.name, "ddl = true");
-        }
         let PublishedActions { insert, update, delete, truncate } = found.actions;
         row!(rows,
             oid: found.oid, pubname: &found.name, pubowner: found.owner, puballtables: found.all_tables,
@@ -123,15 +118,6 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
     let shows_connection = !catalog.is_past() && catalog.is_superuser(context.information().current_role());
     for found in catalog.subscriptions() {
-        if found.database == catalog.database_oid() {
-            let origin = found.local_origin_only.then(|| "origin = none".to_owned());
-            let role = found.ddl_role.and_then(|oid| catalog.role(oid));
-            for option in
-                origin.into_iter().chain(role.map(|role| format!("ddl_role = {}", quote_identifier(&role.name))))
-            {
-                note_undumped(context, "SUBSCRIPTION", &found.name, &option);
-            }
-        }
         let enabled = found.enabled && !context.information().is_subscription_detached(found.oid)?;
         row!(rows,
             oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
@@ -140,6 +126,56 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             subconninfo: if shows_connection { found.connection.0.as_str() } else { "" },
             subslotname: found.slot_name.as_ref(), subsynccommit: &found.synchronous_commit,
             subpublications: text_array(&found.publications));
+    }
+    Ok(())
+}
+
+/// An option that PostgreSQL 15 lacks. `pg_dump` does not read it, but writes the security labels of its object.
+struct OptionLabel<'a> {
+    /// The OID of the object's catalog, and its kind.
+    class: (Oid, &'static str),
+    oid: Oid,
+    name: &'a str,
+    provider: &'static str,
+    value: &'a str,
+}
+
+fn option_labels(catalog: &Catalog) -> Vec<OptionLabel<'_>> {
+    let mut labels = Vec::new();
+    for found in catalog.publications().filter(|found| found.ddl) {
+        let (provider, value) = ("alluvium_ddl", "true");
+        labels.push(OptionLabel { class: (6104, "publication"), oid: found.oid, name: &found.name, provider, value });
+    }
+    for found in catalog.subscriptions().filter(|found| found.database == catalog.database_oid()) {
+        let origin = found.local_origin_only.then_some(("alluvium_origin", "none"));
+        let role = found.ddl_role.and_then(|oid| catalog.role(oid));
+        for (provider, value) in
+            [origin, role.map(|role| ("alluvium_ddl_role", role.name.as_str()))].into_iter().flatten()
+        {
+            labels.push(OptionLabel {
+                class: (6100, "subscription"),
+                oid: found.oid,
+                name: &found.name,
+                provider,
+                value,
+            });
+        }
+    }
+    labels
+}
+
+fn pg_seclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for OptionLabel { class, oid, provider, value, .. } in option_labels(context.catalog) {
+        row!(rows, objoid: oid, classoid: class.0, objsubid: 0_i32, provider: provider, label: value);
+    }
+    Ok(())
+}
+
+fn pg_seclabels(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for OptionLabel { class, oid, name, provider, value } in option_labels(context.catalog) {
+        row!(rows,
+            objoid: oid, classoid: class.0, objsubid: 0_i32, objtype: class.1, objnamespace: Datum::Null,
+            objname: quote_identifier(name), provider: provider, label: value);
     }
     Ok(())
 }
