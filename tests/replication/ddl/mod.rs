@@ -25,7 +25,10 @@ const REWRITES: &str = "
     CREATE TEMP TABLE scratch AS SELECT 1 AS n;
     CREATE TABLE kept AS TABLE scratch;
     CREATE UNLOGGED TABLE late AS TABLE scratch;
+    ALTER TABLE late ADD UNIQUE (n);
+    CREATE UNLOGGED TABLE later (n int REFERENCES late (n));
     ALTER TABLE late SET LOGGED;
+    ALTER TABLE late ADD id serial PRIMARY KEY;
     CREATE TABLE doomed ();
     DROP TABLE scratch, doomed;";
 

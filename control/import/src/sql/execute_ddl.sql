@@ -19,6 +19,8 @@ BEGIN
     IF subscription IS NULL THEN
         RAISE 'only a subscription can execute replicated DDL';
     END IF;
+    -- A foreign key forbids TRUNCATE, but is not checked for a subscription's DELETE. The table's rows follow.
+    statement := regexp_replace(statement, '^TRUNCATE ONLY ', 'SET LOCAL row_security = off; DELETE FROM ONLY ');
     -- Unlike SET ROLE, a security-definer function keeps the statement from resetting the role.
     CREATE FUNCTION alluvium.run(settings json, statement text) RETURNS void LANGUAGE plpgsql
     SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET check_function_bodies = off AS $run$

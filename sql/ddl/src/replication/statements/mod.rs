@@ -168,14 +168,17 @@ impl DdlTransaction<'_> {
             return Ok(());
         }
         let statement = self.statement();
+        // PostgreSQL does not truncate a table that a foreign key refers to. Its trigger turns the statement into a DELETE.
+        let is_referenced = !self.catalog.references_into(table).is_empty();
         match table.replica_identity_index() {
-            // PostgreSQL does not truncate a table that a foreign key refers to.
-            Some((_, key))
-                if !computed.is_empty()
-                    && !key.iter().any(|at| computed.contains(at))
-                    && !self.catalog.references_into(table).is_empty() =>
-            {
+            Some((_, key)) if !computed.is_empty() && !key.iter().any(|at| computed.contains(at)) && is_referenced => {
                 self.for_each_row(table, &key, |_, row| capture.emit_deletion(row, &statement, eval))?;
+            }
+            _ if is_referenced && !table.is_partitioned() => {
+                self.emit_statement(format!(
+                    "TRUNCATE ONLY {}",
+                    self.catalog.qualified_name(table.schema, &table.name)
+                ))?;
             }
             _ => TableCapture::truncate(std::slice::from_ref(&capture), (false, false), &statement, eval)?,
         }

@@ -13,6 +13,7 @@ use alluvium_syntax::ast::{Ddl, ParsedStatement, Statement};
 use super::{Applier, violation};
 use crate::replication::subscriptions::progress::Copied;
 use crate::runner::Runner;
+use crate::security::frames::FrameKind;
 
 /// A body may name objects that only the source has. The query of a materialized view is planned like any other.
 const SETTINGS: [(&str, &str); 2] = [("check_function_bodies", "off"), ("enable_seqscan", "on")];
@@ -59,6 +60,7 @@ impl Applier {
 fn has_same_rows(old: &Table, new: &Table) -> bool {
     let columns = |table: &Table| Vec::from_iter(table.live_columns().map(|(at, column)| (at, column.name.clone())));
     (old.schema, &old.name, old.rewrites, columns(old)) == (new.schema, &new.name, new.rewrites, columns(new))
+        && old.truncations == new.truncations
 }
 
 fn permitted_role(subscription: &Subscription, name: &str, catalog: &Catalog) -> Result<Oid> {
@@ -81,6 +83,13 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     let parsed = alluvium_syntax::parse(&row.statement)?;
     let mut statement = match &parsed[..] {
         [ParsedStatement { ast: Statement::Ddl(ddl), .. }] if alluvium_ddl::is_replicable(ddl) => Ddl::clone(ddl),
+        // The table's rows follow, so foreign keys are not checked.
+        [truncate @ ParsedStatement { ast: Statement::Ddl(ddl), .. }] if matches!(**ddl, Ddl::Truncate(_)) => {
+            return runner.context.restricted(role, || {
+                let _apply = runner.context.enter(FrameKind::Apply);
+                runner.run_command(truncate).map(drop)
+            });
+        }
         // Where PostgreSQL's event trigger cannot tell the statement, it sends the reason as a comment.
         [] => return Err(SqlError::unsupported("a schema change that the publisher could not capture")),
         _ => return Err(violation("expected one DDL statement of a kind that is published")),
