@@ -18,6 +18,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
          INSERT INTO tagged VALUES (repeat('x', 2600)); ALTER TABLE orders_0 ENABLE ALWAYS TRIGGER record;
          SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'x' IN ROLE shop;
          CREATE FUNCTION valid(int) RETURNS bool LANGUAGE sql AS 'SELECT true'; ALTER TABLE deferred ADD CHECK (valid(id));
+         CREATE DOMAIN amount AS int; ALTER DOMAIN amount ADD CHECK (VALUE > 0) NOT VALID;
          ALTER TABLE customers FORCE ROW LEVEL SECURITY",
     );
     run(import.target, "CREATE ROLE readers SUPERUSER");
@@ -34,6 +35,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
         r#"warning: "public"."recent": is unlogged"#,
         r#"warning: "public"."derived": would have a generated column"#,
         r#"warning: "public"."tagged": has primary keys that may be too long"#,
+        "warning: DOMAIN public.amount",
         "warning: FUNCTION public.valid(integer)",
         "warning: ROLE readers: is a superuser only at the target",
         "warning: ROLE legacy: has an MD5 password",

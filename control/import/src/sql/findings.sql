@@ -48,6 +48,8 @@ UNION ALL SELECT 'warning', 'FUNCTION ' || p.oid::regprocedure,
         SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND (
             classid IN ('pg_constraint'::regclass, 'pg_class'::regclass) OR classid = 'pg_attrdef'::regclass AND objid IN (
                 SELECT d.oid FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE attgenerated <> '')))
+UNION ALL SELECT 'warning', 'DOMAIN ' || contypid::regtype, 'has a NOT VALID constraint; updating a row that violates it stops the way back'
+    FROM pg_constraint WHERE contypid <> 0 AND NOT convalidated
 UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
     FROM pg_settings WHERE name = 'TimeZone' AND source = 'configuration file' AND reset_val !~ '(UTC|GMT)$'
 UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
