@@ -324,3 +324,14 @@ fn a_publication_is_created_beside_writers_that_lock_in_opposite_orders() {
     let changes = bed.changes(Lsn::ZERO);
     assert!(changes.len() >= 8 && changes.chunks(2).all(|pair| pair[0] != pair[1]), "{changes:?}");
 }
+
+#[test]
+fn a_published_rename_follows_the_changes_that_have_the_old_name() {
+    let bed = Bed::new(
+        "CREATE TYPE mood AS ENUM ('calm'); CREATE SCHEMA s; CREATE TABLE s.t (moods mood[]);
+         CREATE PUBLICATION p FOR ALL TABLES WITH (ddl)",
+    );
+    for ddl in ["ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'", "ALTER SCHEMA s RENAME TO other"] {
+        bed.check_waits_for("INSERT INTO s.t VALUES (NULL)", || bed.run(&mut connect(&bed.server), ddl).unwrap());
+    }
+}

@@ -13,7 +13,7 @@ use alluvium_catalog::changes::new_tables_lock;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Catalog, Database, Oid, Publication, PublicationMember, Table};
 use alluvium_executor::TableCapture;
-use alluvium_syntax::ast::{Ddl, ObjectKind, Truncate};
+use alluvium_syntax::ast::{AlterObject, Ddl, ObjectAction, ObjectKind, Truncate, TypeAction};
 
 use crate::transaction::DdlTransaction;
 
@@ -53,10 +53,35 @@ impl DdlTransaction<'_> {
             Ddl::AlterObject(alter) if alter.kind == ObjectKind::Publication => {}
             _ => return Ok(()),
         }
-        let (objects, mut locked) = (changed_objects(before, &self.catalog), BTreeSet::new());
+        let objects = changed_objects(before, &self.catalog);
+        self.lock_out_all(|work| work.lock_keys(&objects))
+    }
+
+    /// Locks out the writers whose changes would name a schema or an enum label that a statement has renamed. They would otherwise
+    /// commit after it, and reach a subscriber that no longer has the name. `written` are the objects that it has changed.
+    pub(super) fn lock_users_of_old_names(&mut self, statement: &Ddl, written: &BTreeSet<Oid>) -> Result<()> {
+        match statement {
+            Ddl::AlterObject(AlterObject { kind: ObjectKind::Schema, action: ObjectAction::Rename(_), .. }) => {}
+            Ddl::AlterType(alter) if matches!(alter.action, TypeAction::RenameValue { .. }) => {}
+            _ => return Ok(()),
+        }
+        self.lock_out_all(|work| {
+            let (catalog, mut keys) = (&work.catalog, BTreeSet::new());
+            for table in catalog.tables().filter(|table| table.is_publishable()) {
+                let types = catalog.objects_in(table.live_columns().map(|(_, column)| column.data_type));
+                if written.contains(&table.schema) || types.iter().any(|oid| written.contains(oid)) {
+                    keys.insert(catalog.lock_key(table.oid));
+                }
+            }
+            keys
+        })
+    }
+
+    fn lock_out_all(&mut self, keys: impl Fn(&Self) -> BTreeSet<u64>) -> Result<()> {
+        let mut locked = BTreeSet::new();
         // Tables may appear while the locks are awaited, but not below those that are held.
         loop {
-            let missing: Vec<u64> = self.lock_keys(&objects).difference(&locked).copied().collect();
+            let missing: Vec<u64> = keys(self).difference(&locked).copied().collect();
             if missing.is_empty() {
                 return Ok(());
             }

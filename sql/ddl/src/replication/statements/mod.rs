@@ -119,6 +119,7 @@ impl DdlTransaction<'_> {
         if !outcome.permanent.is_empty() && outcome.permanent.iter().all(|oid| [own.oid, own.schema].contains(oid)) {
             return Ok(());
         }
+        self.lock_users_of_old_names(statement, &outcome.permanent)?;
         self.emit_statement(self.portable_text(statement, before, &outcome)?)?;
         outcome.unrepeatable.iter().try_for_each(|(table, columns)| self.resend(&table_of(self, *table)?, columns))
     }
