@@ -10,7 +10,7 @@
 //! | body | `02` chunk | a chunk of the frames |
 //!
 //! ```text
-//! header   offset · bytes of the frames · changes · database · xid · time · flags u8 (1: standalone, 2: origin) ·
+//! header   offset · bytes of frames and new descriptions · changes · database · xid · time · flags u8 (1: standalone, 2: origin) ·
 //!          with an origin, its name and LSN · root of the body, or 0 · count · the segment's number for each description
 //! frame    length · count · the commit's index of each description · the change
 //! ```
@@ -96,7 +96,7 @@ pub(crate) struct Header {
     pub(crate) commit: FeedCommit,
     /// The size of the commits before it, since the feed was last empty.
     pub(crate) offset: u64,
-    /// The size of its frames.
+    /// The size of its frames, and of the descriptions that were stored with it.
     pub(crate) bytes: u64,
     pub(crate) body: Option<TreeId>,
     /// The numbers of its descriptions in the segment. In a body, the number of a description is its index.

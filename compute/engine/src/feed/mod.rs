@@ -35,7 +35,7 @@ pub(crate) struct Captured {
     /// Present for a change outside a transaction. It gets the position of that change.
     pub(crate) standalone: Option<Arc<OnceLock<Lsn>>>,
     pub(crate) changes: u64,
-    /// The size of all their frames.
+    /// The size of all their frames, and of the descriptions in `body`.
     pub(crate) bytes: u64,
     /// The tree that has taken the next two fields, if the commit is large.
     pub(crate) body: Option<TreeId>,

@@ -102,7 +102,7 @@ impl Sequencer {
 
         for (number, description) in &new {
             open.descriptions.insert(description.hash, *number);
-            open.bytes += (description.bytes.len() as u64).max(LEAST_DESCRIPTION_BYTES);
+            open.bytes += LEAST_DESCRIPTION_BYTES.saturating_sub(description.bytes.len() as u64);
         }
         open.bytes += (header.end_offset() - open.offset).max(captured.body.map_or(0, |_| LEAST_BODY_BYTES));
         open.offset = header.end_offset();
@@ -150,11 +150,12 @@ impl OpenSegment {
         start_lsn: Lsn,
         commit_time_us: u64,
     ) -> (Header, Vec<(u32, &'c FeedDescription)>) {
-        let (mut descriptions, mut new) = (SmallVec::new(), Vec::new());
+        let (mut descriptions, mut new, mut bytes) = (SmallVec::new(), Vec::new(), captured.bytes);
         for description in &captured.descriptions {
             descriptions.push(self.descriptions.get(&description.hash).copied().unwrap_or_else(|| {
                 let number = (self.descriptions.len() + new.len()) as u32;
                 new.push((number, description));
+                bytes += description.bytes.len() as u64;
                 number
             }));
         }
@@ -167,6 +168,6 @@ impl OpenSegment {
             origin: captured.origin.clone(),
             is_transactional: captured.standalone.is_none(),
         };
-        (Header { commit, offset: self.offset, bytes: captured.bytes, body: captured.body, descriptions }, new)
+        (Header { commit, offset: self.offset, bytes, body: captured.body, descriptions }, new)
     }
 }

@@ -166,6 +166,7 @@ impl ChangeQueue {
         }
         push_chunks(&std::mem::take(&mut self.captured.frames))?;
         self.captured.body = Some(tree);
+        self.captured.bytes += self.description_bytes as u64;
         let loaded = builder.finish(&mut *sink)?;
         sink.flush().map(|()| loaded)
     }

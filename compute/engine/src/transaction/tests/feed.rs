@@ -214,3 +214,16 @@ fn a_header_keeps_its_origin_and_is_refused_when_cut() {
     assert_eq!(Header::decode(start, &mut Input::new(&bytes)), Ok(header));
     assert!((0..bytes.len()).all(|length| Header::decode(start, &mut Input::new(&bytes[..length])).is_err()));
 }
+
+#[test]
+fn stored_descriptions_count_as_retained() {
+    let (world, mut from) = (World::spilling(4096, 1 << 20), Lsn::ZERO);
+    for (size, stored) in [(10_000, 10_000), (10_000, 0), (600_000, 600_000), (600_000, 600_000)] {
+        let (transaction, description) =
+            (begin(&world), FeedDescription { hash: size as u128, bytes: vec![0_u8; size].into() });
+        transaction.capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes: b"x" }).unwrap();
+        let end = finish(&world, &*transaction);
+        assert!((stored..stored + 100).contains(&feed(&world).bytes_after(from).unwrap()), "{size}");
+        from = end;
+    }
+}
