@@ -148,3 +148,13 @@ fn a_branch_has_no_slot_and_a_restore_loses_all() {
     );
     assert!(error_of(address, PEEK).contains("the database was restored"));
 }
+
+#[test]
+fn a_message_that_could_not_be_decoded_is_refused() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_within(directory.path(), "256MiB");
+    let emit = |bytes: usize| format!("SELECT pg_logical_emit_message(true, 'p', repeat(chr(1), {bytes}))");
+    run(program.address, &format!("SELECT pg_create_logical_replication_slot('s', 'wal2json'); {}", emit(2_000_000)));
+    assert!(error_of(program.address, &emit(8_000_000)).contains("54000"));
+    assert_eq!(run(program.address, PEEK), "1");
+}

@@ -7,6 +7,10 @@ use alluvium_types::Datum;
 
 use crate::SessionContext;
 
+/// The part of the largest value (1/n) that a message may have. Any role can emit one, JSON may make it six times as long, and a
+/// consumer cannot pass a message that it fails to decode.
+const VALUE_SHARE: usize = 8;
+
 impl SessionContext {
     /// Emits a message, and returns its position. A transactional one has none before its commit, so a lower one is returned.
     pub(crate) fn emit_message(&self, is_transactional: bool, prefix: &Datum, content: &Datum) -> Result<Datum> {
@@ -19,8 +23,14 @@ impl SessionContext {
             Datum::Bytea(bytes) => &bytes[..],
             text => text.as_str().unwrap_or_default().as_bytes(),
         };
+        let (prefix, limit_bytes) =
+            (prefix.as_str().unwrap_or_default(), alluvium_base::memory::max_value_bytes() / VALUE_SHARE);
+        if prefix.len() + content.len() > limit_bytes {
+            let message = format!("logical decoding message exceeds the limit of {limit_bytes} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         let _reserved = alluvium_base::memory::reserve(2 * content.len())?;
-        let bytes = encode_message(prefix.as_str().unwrap_or_default(), content);
+        let bytes = encode_message(prefix, content);
         if !is_transactional {
             // After a failover, an undurable position would belong to another change.
             let position = store.change_feed()?.append(self.database, &bytes)?;
