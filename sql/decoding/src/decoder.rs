@@ -69,11 +69,16 @@ impl Decoder {
         Ok(Self { reader, plugin, database: slot.database, remaining, open: None })
     }
 
-    /// 42704 if a publication that the options name does not exist. Its changes would silently be missing.
-    pub fn require_publications(&self, catalog: &Catalog) -> Result<()> {
-        let missing = self.plugin.publications().iter().find(|name| catalog.publication_by_name(name).is_none());
-        let Some(name) = missing else { return Ok(()) };
-        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist")))
+    /// Finds the publications that the options name. 42704 if one does not exist: its changes would silently be missing.
+    pub fn require_publications(&mut self, catalog: &Catalog) -> Result<()> {
+        for requested in self.plugin.publications() {
+            let Some(found) = catalog.publication_by_name(&requested.name) else {
+                let message = format!("publication \"{}\" does not exist", requested.name);
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            };
+            requested.oid = Some(found.oid);
+        }
+        Ok(())
     }
 
     /// The position below which all commits have been written.

@@ -158,3 +158,17 @@ fn a_message_that_could_not_be_decoded_is_refused() {
     assert!(error_of(program.address, &emit(8_000_000)).contains("54000"));
     assert_eq!(run(program.address, PEEK), "1");
 }
+
+#[test]
+fn a_renamed_publication_keeps_its_unread_changes() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    run(
+        program.address,
+        "CREATE TABLE t (id int); CREATE PUBLICATION p FOR TABLE t; SELECT pg_create_logical_replication_slot('s', 'pgoutput');
+         INSERT INTO t VALUES (1); ALTER PUBLICATION p RENAME TO q; INSERT INTO t VALUES (2)",
+    );
+    let insertions = "SELECT count(*) FROM pg_logical_slot_peek_binary_changes('s', NULL, NULL, 'proto_version', '1', 'publication_names', 'q')
+        WHERE get_byte(data, 0) = ascii('I')";
+    assert_eq!(run(program.address, insertions), "2");
+}

@@ -28,6 +28,7 @@ impl Description {
             ancestors.push(AncestorDescription { table, positions });
         }
         let publications = published.iter().map(|by| Publishing {
+            oid: by.publication.oid,
             name: by.publication.name.clone(),
             actions: by.publication.actions,
             level: by.level,

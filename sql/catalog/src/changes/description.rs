@@ -45,6 +45,7 @@ pub struct AncestorDescription {
 /// The way in which one publication covers the table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publishing {
+    pub oid: Oid,
     pub name: String,
     pub actions: PublishedActions,
     /// The table whose name it uses: see [`Description::at_level`].

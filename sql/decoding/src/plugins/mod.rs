@@ -8,7 +8,8 @@ mod wal2json;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::FeedCommit;
-use alluvium_catalog::changes::Change;
+use alluvium_catalog::Oid;
+use alluvium_catalog::changes::{Change, Description};
 use alluvium_storage::Lsn;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
@@ -69,8 +70,23 @@ pub(crate) trait Plugin: Send {
     fn is_only_local(&self) -> bool {
         false
     }
-    fn publications(&self) -> &[String] {
-        &[]
+    fn publications(&mut self) -> &mut [Requested] {
+        &mut []
+    }
+}
+
+/// A publication that the consumer has named.
+pub(crate) struct Requested {
+    pub name: String,
+    /// The publication that has this name now.
+    pub oid: Option<Oid>,
+}
+
+impl Requested {
+    /// Its name at the time of a change, if it covered the table. It may have been renamed since, or dropped and created again.
+    fn name_in(&self, description: &Description) -> Option<String> {
+        let named = description.publications.iter().find(|by| by.name == self.name);
+        named.or_else(|| description.publications.iter().find(|by| Some(by.oid) == self.oid)).map(|by| by.name.clone())
     }
 }
 

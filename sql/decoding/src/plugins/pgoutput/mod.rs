@@ -12,7 +12,7 @@ use alluvium_catalog::changes::{self, Change, Description, Route, RowAction, Row
 use alluvium_types::functions::EvalContext;
 
 use self::relations::Relations;
-use super::{Context, Plugin, PluginOption, require_distinct};
+use super::{Context, Plugin, PluginOption, Requested, require_distinct};
 use crate::command::identifier_list;
 use crate::protocol::{Message, OldRow, Tuple, Value};
 
@@ -20,7 +20,7 @@ const NEWEST_PROTOCOL: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct Pgoutput {
-    publications: Vec<String>,
+    publications: Vec<Requested>,
     is_binary: bool,
     sends_messages: bool,
     is_only_local: bool,
@@ -39,7 +39,8 @@ impl Pgoutput {
                 "proto_version" => version = option.number()?,
                 "publication_names" => {
                     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid publication_names syntax");
-                    plugin.publications = identifier_list(option.text()).ok_or_else(invalid)?;
+                    let names = identifier_list(option.text()).ok_or_else(invalid)?;
+                    plugin.publications = names.into_iter().map(|name| Requested { name, oid: None }).collect();
                 }
                 "binary" => plugin.is_binary = option.flag()?,
                 "messages" => plugin.sends_messages = option.flag()?,
@@ -215,7 +216,7 @@ impl Plugin for Pgoutput {
         self.is_only_local
     }
 
-    fn publications(&self) -> &[String] {
-        &self.publications
+    fn publications(&mut self) -> &mut [Requested] {
+        &mut self.publications
     }
 }

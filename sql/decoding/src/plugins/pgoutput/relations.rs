@@ -8,7 +8,7 @@ use alluvium_catalog::{Oid, ReplicaIdentity};
 use hashbrown::HashMap;
 
 use super::encoded;
-use crate::plugins::Context;
+use crate::plugins::{Context, Requested};
 use crate::protocol::{self, Column, Message, Relation};
 
 /// The columns of all tables that one stream remembers. Beyond them, every table is announced again.
@@ -40,7 +40,11 @@ pub(super) struct Relations {
 
 impl Relations {
     /// The table of a description, if one of the publications covers it.
-    pub fn find(&mut self, description: &Arc<Description>, publications: &[String]) -> Result<Option<Arc<Published>>> {
+    pub fn find(
+        &mut self,
+        description: &Arc<Description>,
+        publications: &[Requested],
+    ) -> Result<Option<Arc<Published>>> {
         if let Some((known, published)) = self.known.get_mut(&description.table.oid)
             && (Arc::ptr_eq(known, description) || **known == **description)
         {
@@ -51,7 +55,8 @@ impl Relations {
             *self = Self::default();
         }
         self.columns += description.table.columns.len().max(1);
-        let published = Route::new(description, publications)?.map(|route| {
+        let names: Vec<String> = publications.iter().filter_map(|requested| requested.name_in(description)).collect();
+        let published = Route::new(description, &names)?.map(|route| {
             let (in_target, mut in_table): (Vec<usize>, Vec<usize>) = route.columns.iter().copied().unzip();
             let mut definitions = vec![Definition::new(description.at_level(route.level), &in_target)];
             if route.level > 0 {

@@ -72,7 +72,7 @@ impl Sender {
 
     /// Decodes about `limit_bytes` of messages, and returns whether all durable commits have been sent. It may wait for pages.
     pub fn produce(&mut self, limit_bytes: usize, send: &mut dyn FnMut(SenderFrame<'_>)) -> Result<bool> {
-        self.context.require_publications(&self.decoder)?;
+        self.context.require_publications(&mut self.decoder)?;
         let (eval, time_us) = (self.context.eval_context(), (self.context.server.clock)());
         let mut frames = Frames { context: &self.context, send, time_us, totals: Totals::default() };
         let mut step = Step::Advanced;

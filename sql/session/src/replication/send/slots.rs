@@ -119,12 +119,12 @@ impl SessionContext {
         options: &[PluginOption],
         eval: &EvalContext,
     ) -> Result<Decoder> {
-        let decoder = Decoder::new(slot, range, options, eval)?;
-        self.require_publications(&decoder)?;
+        let mut decoder = Decoder::new(slot, range, options, eval)?;
+        self.require_publications(&mut decoder)?;
         Ok(decoder)
     }
 
-    pub(super) fn require_publications(&self, decoder: &Decoder) -> Result<()> {
+    pub(super) fn require_publications(&self, decoder: &mut Decoder) -> Result<()> {
         let catalog = self.server.catalogs.committed(self.database)?;
         decoder.require_publications(&catalog)
     }
