@@ -150,6 +150,8 @@ fn only_statements_about_permanent_objects_of_the_database_are_published() {
          CREATE TEMP TABLE t (n int); CREATE INDEX ON t (n); COMMENT ON TABLE t IS 'brief'; DROP TABLE IF EXISTS absent;
          ALTER TABLE alluvium.ddl DROP CONSTRAINT is_empty; INSERT INTO alluvium.ddl VALUES ('postgres', '{}', 'forged');
          SET alluvium.publish_ddl = off; CREATE SCHEMA own; RESET alluvium.publish_ddl;
+         DROP INDEX CONCURRENTLY IF EXISTS absent; CREATE INDEX CONCURRENTLY IF NOT EXISTS t_n_idx ON t (n);
+         SET ROLE r; GRANT USAGE ON SCHEMA public TO r; RESET ROLE;
          CREATE SCHEMA s AUTHORIZATION SESSION_USER",
     );
     let changes = "SELECT split_part(data, 'statement[text]:', 2) FROM pg_logical_slot_get_changes('seen', NULL, NULL)";
@@ -158,6 +160,7 @@ fn only_statements_about_permanent_objects_of_the_database_are_published() {
         "SELECT pubname, ddl, tablename FROM alluvium_publications LEFT JOIN pg_publication_tables USING (pubname)";
     assert_eq!(run(address, &format!("{covered} ORDER BY 1")), "p|t|ddl\nplain|f|");
     for (script, code) in [
+        ("CREATE ROLE guest; SET ROLE guest; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO r", "42501"),
         ("DROP TABLE alluvium.ddl", "55000"),
         ("ALTER PUBLICATION p SET (publish = 'insert')", "22023"),
         ("CREATE TEMP TABLE t (n int); CREATE TABLE copy (LIKE t)", "0A000"),

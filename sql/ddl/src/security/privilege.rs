@@ -147,6 +147,8 @@ pub(crate) struct Change {
 
 /// The object that a change is made to, for its messages.
 struct Subject<'a> {
+    /// 0 for a store.
+    oid: Oid,
     kind: Securable,
     owner: Oid,
     /// Its kind in messages: `table`, `view`, ….
@@ -221,7 +223,8 @@ impl Change {
                 let Some(schema) = work.catalog.schema(oid).cloned() else {
                     return Err(crate::transaction::system_relation(&name));
                 };
-                let subject = Subject { kind: Securable::Schema, owner: schema.owner, word: "schema", name: &name };
+                let subject =
+                    Subject { oid, kind: Securable::Schema, owner: schema.owner, word: "schema", name: &name };
                 let (wanted, all) = self.wanted(Securable::Schema)?;
                 let mut stored = schema.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
@@ -229,7 +232,8 @@ impl Change {
             }
             Target::Store(name) => {
                 let mut acl = work.lock_store_acl(&name)?;
-                let subject = Subject { kind: Securable::Store, owner: BOOTSTRAP_ROLE_OID, word: "store", name: &name };
+                let subject =
+                    Subject { oid: 0, kind: Securable::Store, owner: BOOTSTRAP_ROLE_OID, word: "store", name: &name };
                 let (wanted, all) = self.wanted(Securable::Store)?;
                 self.change(work, &subject, &mut acl.privileges, None, wanted, all)?;
                 work.put(Object::StoreAcl(acl))
@@ -238,7 +242,8 @@ impl Change {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
                 let Some(found) = work.catalog.custom_type(oid).cloned() else { return Ok(()) };
-                let subject = Subject { kind: Securable::Type, owner: found.owner, word: "type", name: &found.name };
+                let subject =
+                    Subject { oid, kind: Securable::Type, owner: found.owner, word: "type", name: &found.name };
                 let (wanted, all) = self.wanted(Securable::Type)?;
                 let mut stored = found.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
@@ -249,7 +254,7 @@ impl Change {
                 work.refresh()?;
                 let Some(function) = work.catalog.function(oid).cloned() else { return Ok(()) };
                 let (kind, owner) = (Securable::Function, function.owner);
-                let subject = Subject { kind, owner, word: function.kind.noun(), name: &function.name };
+                let subject = Subject { oid, kind, owner, word: function.kind.noun(), name: &function.name };
                 let (wanted, all) = self.wanted(kind)?;
                 let mut stored = function.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
@@ -264,7 +269,7 @@ impl Change {
                 let database = work.catalog.database(oid).cloned();
                 let database = database.ok_or_else(|| SqlError::internal("a locked database no longer exists"))?;
                 let subject =
-                    Subject { kind: Securable::Database, owner: database.owner, word: "database", name: &name };
+                    Subject { oid, kind: Securable::Database, owner: database.owner, word: "database", name: &name };
                 let (wanted, all) = self.wanted(Securable::Database)?;
                 let mut stored = database.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
@@ -290,7 +295,8 @@ impl Change {
             _ => {}
         }
         let (wanted, all) = self.wanted(kind)?;
-        let subject = Subject { kind, owner: found.owner(), word: found.kind_name(), name: found.name() };
+        let subject =
+            Subject { oid: found.oid(), kind, owner: found.owner(), word: found.kind_name(), name: found.name() };
         let mut stored = found.privileges().to_vec();
         if !wanted.is_empty() {
             self.change(work, &subject, &mut stored, None, wanted, all)?;
@@ -333,7 +339,7 @@ impl Change {
     /// Changes the list of an object or of one of its columns.
     fn change(
         &self,
-        work: &DdlTransaction<'_>,
+        work: &mut DdlTransaction<'_>,
         subject: &Subject<'_>,
         stored: &mut Vec<Grant>,
         column: Option<usize>,
@@ -367,6 +373,9 @@ impl Change {
         }
         stored.retain(|grant| grant.column != column);
         stored.extend(acl.grants(column));
+        if !possible.is_empty() {
+            work.outcome.note_grant(subject.oid);
+        }
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::{DdlRow, new_tables_lock};
 use alluvium_catalog::persistence::object::ObjectKey;
-use alluvium_catalog::{Catalog, Column, Oid, TEMPORARY_SCHEMA_PREFIX, Table};
+use alluvium_catalog::{Catalog, Column, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, Table};
 use alluvium_executor::TableCapture;
 use alluvium_executor::table::require_immutable;
 use alluvium_planner::plan::Expr;
@@ -41,6 +41,8 @@ pub(crate) struct Outcome {
     /// The permanent objects whose catalog rows it has written or deleted.
     permanent: BTreeSet<Oid>,
     has_temporary: bool,
+    /// The objects on which it had the right to grant or revoke something.
+    granted: BTreeSet<Oid>,
     /// The values that stable defaults have given to existing rows, by the name of the new column.
     defaults: BTreeMap<String, (Datum, DataType)>,
     /// For each table, the columns whose new values a subscriber cannot compute. No columns: its rows may be other ones altogether.
@@ -55,6 +57,11 @@ impl Outcome {
         } else {
             self.permanent.insert(key.oid);
         }
+    }
+
+    /// Notes a GRANT or REVOKE by a role with the grant option.
+    pub fn note_grant(&mut self, object: Oid) {
+        self.granted.insert(object);
     }
 
     /// Notes that the changes of a table have not been captured so far.
@@ -107,6 +114,10 @@ impl DdlTransaction<'_> {
         let has_effect = match statement {
             Ddl::CreateTableAs(create) if !create.materialized => false,
             Ddl::Refresh(_) => true,
+            // Any role can run these without an effect, and a subscriber stops at a role that it does not accept.
+            Ddl::Grant(_) => !outcome.granted.is_disjoint(&outcome.permanent),
+            Ddl::Drop(_) => !outcome.permanent.is_empty(),
+            Ddl::CreateIndex(create) if self.names_temporary(&create.table.name, before) => false,
             // A concurrent statement may have made its changes in other transactions.
             _ if crate::forbidden_in_block(statement).is_some() => !outcome.has_temporary && !self.is_on_replica(),
             _ => !outcome.permanent.is_empty(),
@@ -119,9 +130,26 @@ impl DdlTransaction<'_> {
         if !outcome.permanent.is_empty() && outcome.permanent.iter().all(|oid| [own.oid, own.schema].contains(oid)) {
             return Ok(());
         }
+        if matches!(statement, Ddl::AlterDefaultPrivileges(_) | Ddl::DropOwned(_)) {
+            self.require_some_create(statement, before)?;
+        }
         self.lock_users_of_old_names(statement, &outcome.permanent)?;
         self.emit_statement(self.portable_text(statement, before, &outcome)?)?;
         outcome.unrepeatable.iter().try_for_each(|(table, columns)| self.resend(&table_of(self, *table)?, columns))
+    }
+
+    /// 42501 for a role that can create no permanent object. It could otherwise stop subscribers by a statement about itself.
+    fn require_some_create(&self, statement: &Ddl, before: &Catalog) -> Result<()> {
+        let role = self.context.role;
+        let may_create =
+            |schema: Oid| !before.is_temporary(schema) && before.has_schema_privilege(role, schema, Privilege::Create);
+        if before.schemas().any(|schema| may_create(schema.oid)) {
+            return Ok(());
+        }
+        self.require_create_in_database(role).map_err(|error| {
+            let tag = statement.tag();
+            error.with_detail(format!("While DDL is published, {tag} requires CREATE on the database or a schema."))
+        })
     }
 
     /// Captures the definition of the table of CREATE TABLE AS, before its rows.

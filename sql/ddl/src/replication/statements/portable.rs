@@ -29,12 +29,15 @@ pub fn is_replicable(statement: &Ddl) -> bool {
 }
 
 impl DdlTransaction<'_> {
+    /// Whether a name stood for a temporary relation when the statement began.
+    pub(super) fn names_temporary(&self, name: &QualifiedName, before: &Catalog) -> bool {
+        let found = before.relation(name.schema(), &name.name, self.context.search_path);
+        found.is_some_and(|found| before.is_temporary(found.schema()))
+    }
+
     /// The text of a statement that has run. `before` is the catalog with which it began.
     pub(super) fn portable_text(&self, statement: &Ddl, before: &Catalog, outcome: &Outcome) -> Result<String> {
-        let is_temporary = |name: &QualifiedName| {
-            let found = before.relation(name.schema(), &name.name, self.context.search_path);
-            found.is_some_and(|found| before.is_temporary(found.schema()))
-        };
+        let is_temporary = |name: &QualifiedName| self.names_temporary(name, before);
         let is_like_temporary =
             |part: &TableElement| matches!(part, TableElement::Like(like) if is_temporary(&like.source));
         let mut statement = statement.clone();
