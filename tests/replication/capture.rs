@@ -335,3 +335,18 @@ fn a_published_rename_follows_the_changes_that_have_the_old_name() {
         bed.check_waits_for("INSERT INTO s.t VALUES (NULL)", || bed.run(&mut connect(&bed.server), ddl).unwrap());
     }
 }
+
+#[test]
+fn statements_about_owned_objects_keep_the_definition_that_they_waited_for() {
+    let bed = Bed::new(
+        "CREATE ROLE reader; CREATE ROLE keeper; CREATE TABLE t (id int); ALTER TABLE t OWNER TO keeper;
+         GRANT SELECT ON t TO reader; CREATE PUBLICATION p FOR TABLE t",
+    );
+    for (script, ddl) in [
+        ("ALTER TABLE t ADD a int", "DROP OWNED BY reader"),
+        ("ALTER TABLE t ADD b int", "REASSIGN OWNED BY keeper TO reader"),
+    ] {
+        bed.check_waits_for(script, || bed.run(&mut connect(&bed.server), ddl).unwrap());
+    }
+    bed.check(&[("INSERT INTO t VALUES (1, 2, 3)", "Insert t (1,2,3)")]);
+}

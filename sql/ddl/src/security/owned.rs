@@ -35,6 +35,10 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         }
         for relation in relations(&work.catalog).filter(|relation| relation.owner() == role).collect::<Vec<_>>() {
             work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
+            work.refresh()?;
+            let Some(relation) = work.catalog.relation_by_oid(relation.oid()).filter(|now| now.owner() == role) else {
+                continue;
+            };
             work.give_relation(relation, to.oid)?;
         }
         work.give_statistics_objects(role, to.oid)?;
@@ -105,7 +109,9 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         kept.cloned().collect::<Vec<_>>()
     };
     for relation in relations(&work.catalog).filter(|relation| granted(relation.privileges())).collect::<Vec<_>>() {
-        work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
+        work.lock(relation.oid(), TableLockMode::ShareUpdateExclusive)?;
+        work.refresh()?;
+        let Some(relation) = work.catalog.relation_by_oid(relation.oid()) else { continue };
         let privileges = without(relation.privileges());
         work.put_with_privileges(relation, privileges)?;
     }
