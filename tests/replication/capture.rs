@@ -340,13 +340,14 @@ fn a_published_rename_follows_the_changes_that_have_the_old_name() {
 fn statements_about_owned_objects_keep_the_definition_that_they_waited_for() {
     let bed = Bed::new(
         "CREATE ROLE reader; CREATE ROLE keeper; CREATE TABLE t (id int); ALTER TABLE t OWNER TO keeper;
-         GRANT SELECT ON t TO reader; CREATE PUBLICATION p FOR TABLE t",
+         GRANT SELECT ON t TO reader; CREATE PUBLICATION p FOR TABLE t; CREATE TYPE e AS ENUM (); ALTER TYPE e OWNER TO keeper",
     );
     for (script, ddl) in [
         ("ALTER TABLE t ADD a int", "DROP OWNED BY reader"),
         ("ALTER TABLE t ADD b int", "REASSIGN OWNED BY keeper TO reader"),
+        ("ALTER TYPE e ADD VALUE 'a'", "REASSIGN OWNED BY reader TO keeper"),
     ] {
         bed.check_waits_for(script, || bed.run(&mut connect(&bed.server), ddl).unwrap());
     }
-    bed.check(&[("INSERT INTO t VALUES (1, 2, 3)", "Insert t (1,2,3)")]);
+    bed.check(&[("INSERT INTO t VALUES (1, 2, 3)", "Insert t (1,2,3)"), ("SELECT 'a'::e", "")]);
 }

@@ -44,6 +44,7 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         work.give_statistics_objects(role, to.oid)?;
         work.reassign_standalone(role, to.oid)?;
         work.disown_elsewhere(role, Some(to.oid));
+        lock_definitions(work, |owner, _| owner == role)?;
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
             work.give_object(custom.oid, to.oid)?;
         }
@@ -115,6 +116,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         let privileges = without(relation.privileges());
         work.put_with_privileges(relation, privileges)?;
     }
+    lock_definitions(work, |_, grants| granted(grants))?;
     for custom in work.catalog.custom_types().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
         work.put(Object::Type(CustomType { privileges: without(&custom.privileges), ..CustomType::clone(&custom) }))?;
     }
@@ -146,6 +148,18 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         work.put(Object::Role(changed))?;
     }
     Ok(())
+}
+
+/// Locks the types, routines and schemas with certain owners or privileges, and reads their newest definitions.
+fn lock_definitions(work: &mut DdlTransaction<'_>, is_meant: impl Fn(Oid, &[Grant]) -> bool) -> Result<()> {
+    let catalog = &work.catalog;
+    let types = catalog.custom_types().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
+    let functions = catalog.functions().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
+    let schemas = catalog.schemas().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
+    for (oid, _) in types.chain(functions).chain(schemas).filter(|(_, is_meant)| *is_meant) {
+        work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+    }
+    work.refresh()
 }
 
 /// The roles after BY, all of whose rights the current role must have.
