@@ -82,6 +82,9 @@ enum ImportCommand {
         /// Keywords in which the source's connection to Alluvium differs from --to, such as "host=10.0.0.9 port=5432".
         #[arg(long, requires = "keep_source_current")]
         target_route: Option<String>,
+        /// Role whose schema changes the source executes, even if they can run code as a superuser there. It can be repeated.
+        #[arg(long, requires = "keep_source_current")]
+        trust_role: Vec<String>,
         #[command(flatten)]
         switch: SwitchArguments,
     },
@@ -208,9 +211,9 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
             output.show(&json!(alluvium_import::status(context).map_err(explain)?), print_status)
         }
         Some(ImportCommand::Verify) => verify(context, output)?,
-        Some(ImportCommand::Cutover { keep_source_current, target_route, switch }) => {
+        Some(ImportCommand::Cutover { keep_source_current, target_route, trust_role, switch }) => {
             let way_back = keep_source_current.then_some(target_route.as_deref().unwrap_or_default());
-            let pause = alluvium_import::cut_over(context, &switch.into(), way_back).map_err(explain)?;
+            let pause = alluvium_import::cut_over(context, &switch.into(), way_back, &trust_role).map_err(explain)?;
             switched(pause, "Alluvium takes the writes.");
         }
         Some(ImportCommand::Rollback(switch)) => {

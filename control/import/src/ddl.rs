@@ -1,7 +1,11 @@
 //! The objects with which the source sends its DDL and, on the way back, executes that of the target. They are in the schema `alluvium`.
 
-use alluvium_base::error::Result;
+use std::collections::BTreeSet;
 
+use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_literal;
+
+use crate::failure;
 use crate::server::{Server, Side};
 
 pub(crate) fn has_schema(server: &mut Server) -> Result<bool> {
@@ -20,16 +24,34 @@ pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
     if has_trusted_schema(source)? { Ok(()) } else { source.run(include_str!("sql/capture_ddl.sql")) }
 }
 
+/// Fails unless all roles that can alter the source's tables are trusted. The DDL of another one would stop the way back.
+pub(crate) fn require_trusted_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<()> {
+    let owners = source.names(
+        "SELECT rolname FROM pg_roles r, (SELECT DISTINCT relowner FROM pg_class WHERE relpersistence <> 't') o
+         WHERE NOT rolsuper AND pg_has_role(r.oid, relowner, 'USAGE')",
+    )?;
+    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}")));
+    if options.is_empty() {
+        return Ok(());
+    }
+    Err(failure(format!(
+        "on the way back, roles that change the schema can run code as a superuser at the source; accept this with {}",
+        options.join(" ")
+    )))
+}
+
 /// Makes the source execute the DDL of a subscription, and no longer record any.
-pub(crate) fn start_executing(source: &mut Server, subscription: &str) -> Result<()> {
+pub(crate) fn start_executing(source: &mut Server, subscription: &str, trusted: &BTreeSet<String>) -> Result<()> {
     if source.exists(&format!("SELECT 1 FROM pg_roles WHERE rolname = '{subscription}'"))? {
         return Ok(());
     }
     // The fence's read-only default would refuse DDL. A worker takes the settings of its owner, which needs LOGIN but no password.
     let trigger = include_str!("sql/execute_ddl.sql");
+    let trusted = Vec::from_iter(trusted.iter().map(|role| escape_literal(role))).join(", ");
     source.run(&format!(
         "DROP FUNCTION alluvium.capture_ddl CASCADE; REVOKE INSERT ON alluvium.ddl FROM PUBLIC;
          {trigger}
+         CREATE OR REPLACE FUNCTION alluvium.trusted_roles() RETURNS text[] RETURN ARRAY[{trusted}]::text[];
          CREATE ROLE {subscription} SUPERUSER LOGIN; ALTER ROLE {subscription} SET default_transaction_read_only = off;
          ALTER SUBSCRIPTION {subscription} OWNER TO {subscription}"
     ))

@@ -74,6 +74,8 @@ pub(crate) struct Plan {
     pub has_way_back: bool,
     /// Whether the streams carry DDL, in both directions.
     pub follows_ddl: bool,
+    /// The roles whose DDL the source executes even if it can give them a superuser's rights.
+    pub trusted_roles: BTreeSet<String>,
 }
 
 /// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.

@@ -102,7 +102,18 @@ fn migrations_reach_postgres() {
             RETURN true;
         EXCEPTION WHEN insufficient_privilege THEN RETURN true; END$$;
         ALTER TABLE bait ADD CHECK (plant())";
+    let has_option = run(target.address, "SELECT current_setting('server_version_num')::int >= 160000") == "t";
+    if has_option {
+        run(target.address, "ALTER SUBSCRIPTION s SET (run_as_owner)");
+    }
+    let worker = "FROM pg_stat_subscription WHERE pid IS NOT NULL";
+    wait_for_rows(target.address, &format!("SELECT count(*) {worker}"), "1");
+    let first = run(target.address, &format!("SELECT coalesce(max(pid), 0) {worker}"));
     run(source.address, attack);
+    // The role is not trusted yet, so its first statement ends the worker.
+    wait_for_rows(target.address, &format!("SELECT count(*) {worker} AND pid = {first}"), "0");
+    assert_eq!(run(target.address, "SELECT to_regclass('bait') IS NULL"), "t");
+    run(target.address, "CREATE OR REPLACE FUNCTION alluvium.trusted_roles() RETURNS text[] RETURN ARRAY['migrator']");
     migrate(source.address, target.address, REWRITES);
     assert_eq!(run(target.address, "SELECT rolsuper FROM pg_roles WHERE rolname = 'migrator'"), "f");
 }

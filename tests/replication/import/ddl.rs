@@ -21,8 +21,12 @@ fn schema_changes_follow_the_writes_there_and_back() {
     );
     let identities = "SELECT relreplident FROM pg_class WHERE relname IN ('keyed', 'loose') ORDER BY relname";
     assert_eq!(run(moving.source, identities), "d\nf");
+    // This makes every version apply rows as the subscription's owner.
+    run(moving.source, "ALTER TABLE keyed ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
     moving.ctl(&["verify"]);
-    moving.ctl(&CUTOVER);
+    moving.fails(&CUTOVER, &["--trust-role shop"]);
+    moving.ctl(&[CUTOVER, ["--trust-role", "shop"]].concat());
+    moving.at_target("SET ROLE shop; CREATE SCHEMA brief; DROP SCHEMA brief");
     moving.at_target(
         "ALTER TABLE there ADD b text; INSERT INTO there (b) VALUES ('new'); CREATE TABLE back AS TABLE there",
     );

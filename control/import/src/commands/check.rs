@@ -236,7 +236,7 @@ impl<'a> Check<'a> {
         }
         if self.source.version < 16 {
             let text =
-                "lets roles that create tables at the target run code as a superuser at the source, on the way back";
+                "needs `cutover --trust-role` for the way back, where DDL can run code as a superuser at the source";
             self.add(Level::Warning, "--follow-ddl", text);
         }
         for extension in self.source.names("SELECT extname FROM pg_extension WHERE extconfig IS NOT NULL")? {

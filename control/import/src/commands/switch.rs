@@ -48,9 +48,20 @@ pub struct SwitchOptions {
 /// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
 ///
 /// With `way_back`, the source then follows the target. It has the `key=value` pairs in which the source's connection to the target
-/// differs from the command's.
-pub fn cut_over(context: &Context, options: &SwitchOptions, way_back: Option<&str>) -> Result<Option<Duration>> {
+/// differs from the command's. The source executes the DDL of `trusted_roles` even if it can give them a superuser's rights.
+pub fn cut_over(
+    context: &Context,
+    options: &SwitchOptions,
+    way_back: Option<&str>,
+    trusted_roles: &[String],
+) -> Result<Option<Duration>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CuttingOver, Step::CutOver], |state| {
+        if !trusted_roles.is_empty() && !state.plan.follows_ddl {
+            return Err(failure("--trust-role needs an import with --follow-ddl"));
+        }
+        if state.step == Step::Following || !trusted_roles.is_empty() {
+            state.plan.trusted_roles = trusted_roles.iter().cloned().collect();
+        }
         let mut import = Import::connect(context, state)?;
         let pause = import.switch(Side::Source, options, way_back)?;
         if import.state.plan.has_way_back {
@@ -187,6 +198,12 @@ impl Import<'_> {
 
     /// Creates the way back, disabled and without its slot. The source gets a role of its own, and never the superuser's password.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
+        // From version 16 on, rows are applied as the owner of their table, which fails if policies apply to that role.
+        let runs_as_owner = self.source.version < 16
+            || self.source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?;
+        if runs_as_owner && self.state.plan.follows_ddl {
+            ddl::require_trusted_owners(&mut self.source, &self.state.plan.trusted_roles)?;
+        }
         let context = self.context;
         let mut stream = self.stream(Side::Target);
         let (role, password) = (stream.name.clone(), stream.from.random_text()?);
@@ -200,10 +217,7 @@ impl Import<'_> {
             stream.to.run_if_permitted(&format!("SET {setting}"))?;
         }
         let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
-        // From version 16 on, rows are applied as the owner of their table, which fails if policies apply to that role.
-        if stream.to.version >= 16
-            && stream.to.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?
-        {
+        if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
         }
         let address =
@@ -236,6 +250,7 @@ impl Import<'_> {
     /// The work after the point of no return.
     fn complete(&mut self, old: Side, options: &SwitchOptions) -> Result<()> {
         let (context, way_back) = (self.context, self.state.stream_name(Side::Target));
+        let trusted_roles = self.state.plan.trusted_roles.clone();
         let starts_way_back = old == Side::Source && self.state.plan.has_way_back;
         let mut stream = self.stream(old);
         fence::end_sessions(stream.to)?;
@@ -259,7 +274,7 @@ impl Import<'_> {
         stream.remove()?;
         if starts_way_back {
             if stream.carries_ddl {
-                ddl::start_executing(stream.from, &way_back)?;
+                ddl::start_executing(stream.from, &way_back, &trusted_roles)?;
             }
             stream.from.run(&format!("ALTER SUBSCRIPTION {way_back} ENABLE"))?;
         } else if old == Side::Target && stream.carries_ddl {

@@ -2,6 +2,9 @@
 CREATE SCHEMA IF NOT EXISTS alluvium;
 CREATE TABLE IF NOT EXISTS alluvium.ddl (role text, settings text, statement text);
 
+-- The roles that may gain the rights of the subscription's owner. Replace it to name some. Unlike a table, no privilege lets a role change it.
+CREATE OR REPLACE FUNCTION alluvium.trusted_roles() RETURNS text[] RETURN '{}'::text[];
+
 -- It keeps the view below from depending on alluvium.run, which DROP OWNED may remove.
 CREATE OR REPLACE FUNCTION alluvium.call_run(settings json, statement text) RETURNS bool LANGUAGE plpgsql AS $$
 BEGIN
@@ -18,6 +21,14 @@ DECLARE
 BEGIN
     IF subscription IS NULL THEN
         RAISE 'only a subscription can execute replicated DDL';
+    END IF;
+    -- Before version 16, which has this column, the triggers, checks and index expressions of all tables run as the subscription's owner.
+    IF (SELECT to_jsonb(s) -> 'subrunasowner' FROM pg_subscription s WHERE oid = subscription) IS DISTINCT FROM 'false'
+        AND NOT EXISTS (SELECT FROM pg_roles WHERE rolname = NEW.role AND (rolsuper OR rolname = ANY (alluvium.trusted_roles())))
+    THEN
+        RAISE insufficient_privilege USING MESSAGE = format('role "%s" is not trusted with replicated DDL', NEW.role),
+            DETAIL = 'Its DDL could run code as the owner of the subscription.',
+            HINT = 'Add the role to the result of alluvium.trusted_roles(), or skip the transaction.';
     END IF;
     -- A foreign key forbids TRUNCATE, but is not checked for a subscription's DELETE. The table's rows follow.
     statement := regexp_replace(statement, '^TRUNCATE ONLY ', 'SET LOCAL row_security = off; DELETE FROM ONLY ');
@@ -51,9 +62,10 @@ REVOKE ALL ON FUNCTION alluvium.execute_ddl FROM PUBLIC;
 DO $$ BEGIN
     IF EXISTS (
         SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid IN (relowner, nspowner)
-        WHERE nspname = 'alluvium' AND NOT rolsuper)
+        WHERE nspname = 'alluvium' AND NOT rolsuper
+        UNION ALL SELECT FROM pg_proc JOIN pg_roles r ON r.oid = proowner WHERE pronamespace = 'alluvium'::regnamespace AND NOT rolsuper)
     THEN
-        RAISE 'the schema alluvium and its tables must belong to superusers';
+        RAISE 'the schema alluvium and its objects must belong to superusers';
     END IF;
     CREATE OR REPLACE TRIGGER execute_ddl BEFORE INSERT ON alluvium.ddl FOR EACH ROW EXECUTE FUNCTION alluvium.execute_ddl();
     ALTER TABLE alluvium.ddl ENABLE REPLICA TRIGGER execute_ddl;
