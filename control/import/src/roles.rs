@@ -1,7 +1,8 @@
 //! The definitions that a dump lacks: roles, memberships, and the properties of the database.
 //!
 //! `pg_dumpall` is not used, because it would overwrite roles that the target has. No stream carries these definitions, so the plan
-//! remembers those that were applied, and [`synchronize`] repeats the source's later changes.
+//! remembers those that were applied, and [`synchronize`] repeats the source's later changes. [`carry_back`] repeats those that the
+//! target has had since the cutover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +28,8 @@ pub(crate) struct Applied {
     hash: String,
     /// The statements that take it back.
     undo: String,
+    /// The roles that it is about.
+    roles: Vec<String>,
 }
 
 /// The present definitions of the source.
@@ -77,14 +80,15 @@ impl Globals {
                 }
             }
             // DROP ROLE could fail for the objects of other databases.
-            globals.add(label, format!("{alter} {}", row.text(1)?), format!("{alter} NOLOGIN"));
+            globals.add(label, &[name], format!("{alter} {}", row.text(1)?), format!("{alter} NOLOGIN"));
             if let Some(time) = row.optional(4)? {
                 let sql = format!("{alter} VALID UNTIL {}", escape_literal(time));
-                globals.add(format!("VALIDITY of {name}"), sql, format!("{alter} VALID UNTIL 'infinity'"));
+                globals.add(format!("VALIDITY of {name}"), &[name], sql, format!("{alter} VALID UNTIL 'infinity'"));
             }
             let label = format!("PASSWORD of {name}");
             if let Some(verifier) = verifier {
-                globals.add(label, format!("{alter} PASSWORD {}", escape_literal(verifier)), format!("{alter} PASSWORD NULL"));
+                let sql = format!("{alter} PASSWORD {}", escape_literal(verifier));
+                globals.add(label, &[name], sql, format!("{alter} PASSWORD NULL"));
             } else if !has_passwords && let Some(record) = applied.get(&label) {
                 // An earlier command was able to read it.
                 globals.records.insert(label, record.clone());
@@ -99,15 +103,17 @@ impl Globals {
             source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({query}) globals"))?
         {
             if !row.optional(3)?.is_some_and(is_foreign) {
-                globals.add(row.parse(0)?, row.parse(1)?, row.parse(2)?);
+                let roles: Vec<&str> = row.optional(4)?.into_iter().chain(row.optional(5)?).collect();
+                globals.add(row.parse(0)?, &roles, row.parse(1)?, row.parse(2)?);
             }
         }
         Ok(globals)
     }
 
-    fn add(&mut self, label: String, sql: String, undo: String) {
+    fn add(&mut self, label: String, roles: &[&str], sql: String, undo: String) {
+        let roles = roles.iter().copied().map(str::to_owned).collect();
         let record = self.records.entry(label.clone()).or_default();
-        *record = Applied { hash: dump::hash(&format!("{}{sql}", record.hash)), undo };
+        *record = Applied { hash: dump::hash(&format!("{}{sql}", record.hash)), undo, roles };
         self.definitions.push(Definition { label, sql, ..Definition::default() });
     }
 
@@ -143,15 +149,7 @@ pub(crate) fn synchronize(
         state.plan.globals.entry(label.clone()).or_insert_with(|| records[label].clone()).hash.clear();
     }
     state.enter(state.step)?;
-    let undone = old.iter().map(|(label, record)| (label, &record.undo));
-    let statements = undone.chain(definitions.iter().map(|definition| (&definition.label, &definition.sql)));
-    target.run("BEGIN")?;
-    for (label, sql) in statements.filter(|(label, _)| changed.contains(*label)) {
-        if let Err(error) = schema::attempt(target, sql)? {
-            context.say(Finding::new(Level::Warning, label, error.message()).to_string());
-        }
-    }
-    target.run("COMMIT")?;
+    apply(context, target, &changed, &old, &definitions)?;
     // The check has reported on the first ones.
     if !old.is_empty() {
         changed.iter().for_each(|label| context.say(format!("  {label} has changed at the source")));
@@ -162,4 +160,99 @@ pub(crate) fn synchronize(
     }
     state.plan.globals = records;
     state.enter(state.step)
+}
+
+/// Replaces the `old` definitions with the labels `changed`, in one transaction. One whose successor is refused stays.
+fn apply(
+    context: &Context,
+    server: &mut Server,
+    changed: &BTreeSet<String>,
+    old: &BTreeMap<String, Applied>,
+    definitions: &[Definition],
+) -> Result<()> {
+    let mut undone: BTreeMap<&String, String> =
+        old.iter().map(|(label, record)| (label, record.undo.clone())).collect();
+    let mut statements = Vec::new();
+    for Definition { label, sql, .. } in definitions {
+        // A role may not exist yet, and its definition sets every attribute.
+        let undo = undone.remove(label).filter(|_| !label.starts_with("ROLE ")).unwrap_or_default();
+        statements.push((label, format!("{undo};{sql}")));
+    }
+    server.run("BEGIN")?;
+    for (label, sql) in undone.into_iter().chain(statements).filter(|(label, _)| changed.contains(*label)) {
+        if let Err(error) = schema::attempt(server, &sql)? {
+            context.say(Finding::new(Level::Warning, label, error.message()).to_string());
+        }
+    }
+    server.run("COMMIT")
+}
+
+/// Stores the target's definitions, for [`carry_back`] to compare with.
+pub(crate) fn remember_target(
+    context: &Context,
+    state: &mut State,
+    source: &mut Server,
+    target: &mut Server,
+) -> Result<()> {
+    state.plan.target_globals = Globals::read(target, source, &context.target, &state.plan.globals)?.records;
+    state.enter(state.step)
+}
+
+/// Repeats at the source the changes of the application's roles since [`remember_target`], and warns of all others.
+///
+/// Both servers may have further applications. So a role that was dropped keeps its rights at the source, and the passwords of unrelated
+/// roles stay at the target.
+pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Server, target: &mut Server) -> Result<()> {
+    let old = state.plan.target_globals.clone();
+    let Globals { definitions, records, .. } = Globals::read(target, source, &context.target, &state.plan.globals)?;
+    let mut roles = target.names("SELECT rolname FROM pg_roles")?;
+    roles.retain(|name| state.plan.globals.contains_key(&format!("ROLE {name}")));
+    let missing = missing_roles(source, target, &roles)?;
+    roles.extend(missing.iter().cloned());
+    // The source's machine, and the settings that it reserves for superusers, are not for roles of the target to give away.
+    roles.extend(source.names("SELECT rolname FROM pg_roles WHERE rolname ~ '^pg_' AND rolname !~ '_server_'")?);
+    let settings = source.names("SELECT lower(name) FROM pg_settings WHERE context = 'user'")?;
+    let mut changed = BTreeSet::new();
+    for (label, record) in records.iter().chain(&old).collect::<BTreeMap<_, _>>() {
+        let subjects = || record.roles.iter().chain(records.get(label).into_iter().flat_map(|new| &new.roles));
+        if old.get(label) == records.get(label) && !subjects().any(|name| missing.contains(name)) {
+            continue;
+        }
+        let setting = label.strip_prefix("SETTING ").and_then(|rest| rest.split(' ').next());
+        if subjects().all(|name| roles.contains(name))
+            && setting.is_none_or(|key| settings.contains(&key.to_lowercase()))
+        {
+            context.say(format!("  {label} has changed at the target"));
+            state.plan.target_globals.entry(label.clone()).or_insert_with(|| record.clone()).hash.clear();
+            changed.insert(label.clone());
+        } else {
+            let message = "has changed at the target, and is left as it is at the source";
+            context.say(Finding::new(Level::Warning, label, message).to_string());
+        }
+    }
+    // After a kill, the roles that are created now must not be taken for the source's own.
+    state.plan.globals.extend(missing.iter().map(|name| (format!("ROLE {name}"), Applied::default())));
+    state.enter(state.step)?;
+    source.stop_logging()?;
+    apply(context, source, &changed, &old, &definitions)
+}
+
+/// The ordinary roles that only the target has, and that use the database or are linked by memberships to those or to `imported` ones.
+fn missing_roles(source: &mut Server, target: &mut Server, imported: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+    let ordinary = "SELECT rolname FROM pg_roles WHERE NOT rolsuper AND rolname !~ '^(pg|alluvium_import)_'";
+    let candidates = &target.names(ordinary)? - &source.names("SELECT rolname FROM pg_roles")?;
+    let mut missing = &candidates & &target.names(include_str!("sql/users.sql"))?;
+    let links = target.rows("SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM pg_auth_members")?;
+    loop {
+        let count = missing.len();
+        for link in &links {
+            let ends = [link.text(0)?, link.text(1)?];
+            if ends.iter().any(|name| imported.contains(*name) || missing.contains(*name)) {
+                missing.extend(ends.into_iter().filter(|name| candidates.contains(*name)).map(str::to_owned));
+            }
+        }
+        if missing.len() == count {
+            return Ok(missing);
+        }
+    }
 }

@@ -18,6 +18,16 @@ const SETTINGS: &str = "SET search_path = ''; SET default_transaction_read_only 
     SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex;
     SET synchronous_commit = on; SET alluvium_import.bypass = on";
 
+/// Settings that keep a statement with a password out of PostgreSQL's log and statistics.
+const UNLOGGED: [&str; 6] = [
+    "log_statement = none",
+    "log_min_error_statement = panic",
+    "log_min_duration_statement = -1",
+    "log_min_duration_sample = -1",
+    "log_transaction_sample_rate = 0",
+    "pg_stat_statements.track = none",
+];
+
 /// The time that a lock, a slot or the end of a session is waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// The time between two looks at a condition that writers may be waiting for.
@@ -142,6 +152,11 @@ impl Server {
             Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => Ok(false),
             outcome => outcome.map(|()| true),
         }
+    }
+
+    /// Keeps later statements out of PostgreSQL's log, as far as the role may.
+    pub fn stop_logging(&mut self) -> Result<()> {
+        UNLOGGED.iter().try_for_each(|setting| self.run_if_permitted(&format!("SET {setting}")).map(drop))
     }
 
     pub fn value<T: std::str::FromStr>(&mut self, sql: &str) -> Result<T> {

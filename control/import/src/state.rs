@@ -70,6 +70,8 @@ pub(crate) struct Plan {
     pub definitions: BTreeMap<String, String>,
     /// The roles and the properties of the database that the target has been given, by label.
     pub globals: BTreeMap<String, Applied>,
+    /// Those that the target had at the cutover, if there is a way back.
+    pub target_globals: BTreeMap<String, Applied>,
     /// Whether the source follows the target after the cutover.
     pub has_way_back: bool,
     /// Whether the streams carry DDL, in both directions.

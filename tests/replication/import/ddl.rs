@@ -30,7 +30,10 @@ fn schema_changes_follow_the_writes_there_and_back() {
     moving.at_target(
         "ALTER TABLE there ADD b text; INSERT INTO there (b) VALUES ('new'); CREATE TABLE back AS TABLE there",
     );
+    // The way back stops here until the source has the role.
+    moving.at_target("CREATE ROLE late; CREATE TABLE owned (id int PRIMARY KEY); ALTER TABLE owned OWNER TO late");
     moving.ctl(&["rollback"]);
+    run(moving.source, "DROP TABLE owned; DROP ROLE late");
     assert_eq!(run(moving.source, "SELECT count(*) FROM pg_roles WHERE rolsuper AND rolname ~ '^alluvium'"), "0");
     moving.ctl(&["abort"]);
     assert_eq!(run(moving.source, &format!("{identities}; DROP TABLE loose, keyed")), "d\nd");

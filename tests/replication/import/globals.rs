@@ -25,6 +25,27 @@ fn the_cutover_has_the_latest_roles() {
 }
 
 #[test]
+fn the_rollback_carries_back_the_roles_of_the_application_only() {
+    let import = Move::new("postgres", "app");
+    run(import.source, "CREATE ROLE neighbour LOGIN");
+    import.ctl(&START);
+    import.ctl(&CUTOVER);
+    import.at_target(
+        "CREATE ROLE team; GRANT CREATE ON DATABASE app TO team; CREATE ROLE joiner LOGIN PASSWORD 'y' IN ROLE team, readers;
+         ALTER ROLE joiner SET work_mem = '8MB'; REVOKE readers FROM shop; ALTER ROLE shop PASSWORD 'z';
+         CREATE ROLE stranger LOGIN; CREATE ROLE boss SUPERUSER IN ROLE team; GRANT pg_read_server_files TO joiner; DROP ROLE neighbour",
+    );
+    import.ctl(&["rollback"]);
+    let roles = "SELECT rolname, a.rolpassword, a.rolcanlogin, rolconfig, pg_has_role(rolname, 'readers', 'MEMBER'),
+                     has_database_privilege(rolname, current_database(), 'CREATE')
+                 FROM pg_authid a JOIN pg_roles USING (rolname) WHERE rolname IN ('shop', 'team', 'joiner') ORDER BY 1";
+    assert_eq!(run(import.source, roles), import.at_target(roles));
+    let others = "SELECT rolname, rolcanlogin FROM pg_roles WHERE rolname IN ('neighbour', 'stranger', 'boss');
+                  SELECT pg_has_role('joiner', 'pg_read_server_files', 'MEMBER')";
+    assert_eq!(run(import.source, others), "neighbour|t\nf");
+}
+
+#[test]
 fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
     let import = Move::new("postgres", "postgres");
     // The peer lacks the library of pg_cron, and needs only its catalog entries.

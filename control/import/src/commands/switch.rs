@@ -21,21 +21,11 @@ use super::{Import, LARGE_OBJECTS};
 use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::Registry;
-use crate::{Context, Step, ddl, failure, fence, jobs, now, stream, transfer};
+use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, stream, transfer};
 
 /// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
 const SMALL_LAG: Duration = Duration::from_millis(200);
 const MAX_ROUNDS: usize = 10;
-
-/// Settings that keep a statement with a password out of PostgreSQL's log and statistics.
-const UNLOGGED: [&str; 6] = [
-    "log_statement = none",
-    "log_min_error_statement = panic",
-    "log_min_duration_statement = -1",
-    "log_min_duration_sample = -1",
-    "log_transaction_sample_rate = 0",
-    "pg_stat_statements.track = none",
-];
 
 /// The options of [`cut_over`] and [`roll_back`].
 pub struct SwitchOptions {
@@ -143,7 +133,14 @@ impl Import<'_> {
         let (context, left_out) = (self.context, self.state.plan.left_out.clone());
         context.say("comparing the schemas");
         if old == Side::Source {
+            // Replicated DDL may be waiting for a new role.
+            self.synchronize_roles()?;
             self.require_unchanged_schema()?;
+        } else {
+            roles::carry_back(context, self.state, &mut self.source, &mut self.target)?;
+            if self.state.plan.follows_ddl {
+                self.stream(old).catch_up()?;
+            }
         }
         self.require_no_other_data(old)?;
         let mut stream = self.stream(old);
@@ -180,6 +177,9 @@ impl Import<'_> {
             self.synchronize_roles()?;
             jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
         }
+        if way_back.is_some() {
+            roles::remember_target(context, self.state, &mut self.source, &mut self.target)?;
+        }
         Ok(Prepared { layout, streamed })
     }
 
@@ -213,9 +213,7 @@ impl Import<'_> {
             escape_identifier(context.target.database())
         ))?;
         stream.publish(tables)?;
-        for setting in UNLOGGED {
-            stream.to.run_if_permitted(&format!("SET {setting}"))?;
-        }
+        stream.to.stop_logging()?;
         let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
         if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
