@@ -161,6 +161,24 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let begun = Instant::now();
     assert_eq!(query(waiting, "DELETE FROM t WHERE a > 5 RETURNING a").lines().next(), Some("6"));
     println!("a suspended instance has answered after {:?}", begun.elapsed());
+    // A subscription and a job each keep it awake, for several times its timeout.
+    for (begin, end) in [
+        (
+            "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p WITH (connect = false); ALTER SUBSCRIPTION s ENABLE",
+            "ALTER SUBSCRIPTION s DISABLE",
+        ),
+        ("CREATE EXTENSION pg_cron; SELECT cron.schedule('j', '@yearly', '')", "SELECT cron.unschedule('j')"),
+    ] {
+        query(waiting, begin);
+        wait_for("its nodes", || api.get(SHOP)["state"] == "READY");
+        let begun = Instant::now();
+        wait_for("three timeouts", || {
+            assert_ne!(api.get(SHOP)["state"], "SUSPENDED", "{begin}");
+            begun.elapsed().as_secs() >= 3
+        });
+        query(waiting, end);
+        wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
+    }
     // Another suspension would abort the change below.
     let keeps_awake = crate::harness::connect(&crate::harness::config(waiting)).await;
     assert_eq!(query(waiting, "SELECT count(*) FROM t"), "5");

@@ -34,7 +34,8 @@ impl Launcher {
         if server.store.is_standby() {
             return Ok(None);
         }
-        let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::<AtomicBool>::default());
+        // There may be subscriptions until the catalog has been read.
+        let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::new(AtomicBool::new(true)));
         let scheduler = Arc::new(Scheduler::new(server.clone()));
         let workers = Workers {
             server: server.clone(),
@@ -84,7 +85,7 @@ impl Workers {
                         pause = RETRY_INTERVAL;
                     }
                 }
-                has_workers.store(!self.running.is_empty(), Ordering::Relaxed);
+                has_workers.store(settled_at != Some(version) || !self.running.is_empty(), Ordering::Relaxed);
             }
             self.start_jobs();
             std::thread::park_timeout(pause);

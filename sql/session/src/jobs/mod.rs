@@ -19,6 +19,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
@@ -47,6 +48,8 @@ pub struct Scheduler {
     server: Arc<Server>,
     interrupt: Arc<Interrupt>,
     survey: Mutex<Survey>,
+    /// Whether the last survey has read the jobs of every database.
+    knows_jobs: AtomicBool,
     /// By database and job. A run that was abandoned stays until its pause is over.
     runs: Mutex<BTreeMap<(Oid, i64), Arc<RunControl>>>,
 }
@@ -58,6 +61,7 @@ impl Scheduler {
             server,
             interrupt: Arc::new(Interrupt::of_process(PROCESS)),
             survey: Mutex::default(),
+            knows_jobs: AtomicBool::new(false),
             runs: Mutex::default(),
         }
     }
@@ -68,7 +72,7 @@ impl Scheduler {
         let now_us = (self.server.clock)();
         self.runs.lock().retain(|_, run| !run.is_over(now_us));
         let _waits = supervision::interruptible(&self.interrupt);
-        self.survey.lock().refresh(&self.server, &self.interrupt);
+        self.knows_jobs.store(self.survey.lock().refresh(&self.server, &self.interrupt), Ordering::Release);
         let (jobs, mut runs) = (self.server.jobs(), self.runs.lock());
         if self.interrupt.ends_session() {
             return Vec::new();
@@ -91,9 +95,9 @@ impl Scheduler {
         begun
     }
 
-    /// Whether a job is running or will run. The compute must not be suspended then, because only a client would wake it.
+    /// Whether a job is running or may run. The compute must not be suspended then, because only a client would wake it.
     pub fn has_work(&self) -> bool {
-        self.server.jobs().iter().any(|job| job.due_us().is_some())
+        !self.knows_jobs.load(Ordering::Acquire) || self.server.jobs().iter().any(|job| job.due_us().is_some())
     }
 
     /// Interrupts the runs, which the next primary completes. Later ticks begin none.

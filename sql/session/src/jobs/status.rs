@@ -132,7 +132,8 @@ impl Pause {
 
 impl Survey {
     /// Reads what has changed. A database whose tables cannot be read keeps its jobs, and holds up no other.
-    pub fn refresh(&mut self, server: &Arc<Server>, interrupt: &Arc<Interrupt>) {
+    /// Returns whether all could be read.
+    pub fn refresh(&mut self, server: &Arc<Server>, interrupt: &Arc<Interrupt>) -> bool {
         let (version, mut has_changed) = (server.store.schema_version(), false);
         if self.version != Some(version)
             && let Some(found) = self.pause.attempt(server, || databases_with_extension(server, interrupt))
@@ -154,6 +155,7 @@ impl Survey {
         if has_changed {
             *server.jobs.lock() = Arc::new(self.databases.values().flat_map(|known| &known.jobs).cloned().collect());
         }
+        self.version == Some(version) && self.databases.values().all(|known| known.pause.0.is_none())
     }
 }
 

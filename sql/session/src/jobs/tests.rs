@@ -57,6 +57,16 @@ impl Bed {
 }
 
 #[test]
+fn jobs_that_have_not_been_read_prevent_suspension() {
+    let mut bed = Bed::new(INSERT);
+    assert!(bed.scheduler.has_work());
+    bed.run("ALTER SCHEMA cron RENAME TO hidden");
+    assert_eq!((bed.pass(60), bed.scheduler.has_work()), (0, true));
+    bed.run("ALTER SCHEMA hidden RENAME TO cron; SELECT cron.unschedule(1)");
+    assert_eq!((bed.pass(60), bed.scheduler.has_work()), (0, false));
+}
+
+#[test]
 fn a_job_runs_when_it_is_due_and_once_for_all_missed_times() {
     let mut bed = Bed::new(INSERT);
     assert_eq!([59, 1, 0, 600, 1].map(|seconds| bed.pass(seconds)), [0, 1, 0, 1, 0]);
