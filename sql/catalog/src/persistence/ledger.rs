@@ -4,6 +4,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+/// The storage parameter of a table that has a ledger. Dumps keep it, so a restored table can be told from a new one. PostgreSQL refuses
+/// unknown parameters, and this one is its default.
+pub const LEDGER_MARK: &str = "user_catalog_table=false";
+
 /// The outcome for a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileState {

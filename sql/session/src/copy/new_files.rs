@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
-use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
+use alluvium_catalog::persistence::ledger::{FileState, LEDGER_MARK, LedgerEntry};
 use alluvium_catalog::{Oid, Privilege, Table};
 use alluvium_executor::copy::CopyOptions;
 use alluvium_executor::engine::Listing;
@@ -42,7 +42,7 @@ impl Session {
         let ledger = match table.ledger {
             Some(ledger) => ledger,
             None => {
-                require_empty(&runner, &table)?;
+                require_new(&runner, &table)?;
                 runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?
             }
         };
@@ -68,8 +68,16 @@ impl Session {
     }
 }
 
-/// 55000 if a table without a ledger has rows. They may be those of the files, since neither a dump nor a subscription has the ledger.
-fn require_empty(Runner { context, transaction }: &Runner, table: &Table) -> Result<()> {
+/// 55000 if a table without a ledger has rows or has had a ledger. Neither a dump nor a subscription has the ledger.
+fn require_new(Runner { context, transaction }: &Runner, table: &Table) -> Result<()> {
+    let refusal = |problem: &str| {
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("table \"{}\" {problem}", table.name))
+            .with_detail("If it is a copy of another table, files would be loaded a second time.")
+            .with_hint("Call alluvium_skip_files() with the files that have been loaded, or with an empty array.")
+    };
+    if table.options.iter().any(|option| option == LEDGER_MARK) {
+        return Err(refusal("was restored without its ledger of files"));
+    }
     let catalog = context.catalog()?;
     for oid in catalog.descendants(table.oid).into_iter().map(|part| part.oid).chain([table.oid]) {
         transaction.lock_table(context.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
@@ -78,10 +86,7 @@ fn require_empty(Runner { context, transaction }: &Runner, table: &Table) -> Res
         let has_rows = statement.scan(tree, KeyRange::ALL, Direction::Forward)?.advance()?;
         statement.finish();
         if has_rows {
-            let message = format!("table \"{}\" has rows, but no ledger of files", table.name);
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_detail("If it is a copy of another table, files would be loaded a second time.")
-                .with_hint("Call alluvium_skip_files() with the files that it contains, or with an empty array."));
+            return Err(refusal("has rows, but no ledger of files"));
         }
     }
     Ok(())

@@ -362,6 +362,18 @@ fn a_restored_table_does_not_load_its_files_again() {
 }
 
 #[test]
+fn a_restored_staging_table_does_not_load_its_files_again() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    bed.put("in/a", "1\n");
+    bed.run(LOAD);
+    let options = bed.run("SELECT array_to_string(reloptions, ',') FROM pg_class WHERE relname = 't'").concat();
+    bed.run(&format!("DROP TABLE t; CREATE TABLE t (n int) WITH ({options})"));
+    assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "55000");
+    bed.put("in/b", "2\n");
+    assert_eq!(bed.load_after("SELECT alluvium_skip_files('t', '{store://in/a}')"), "2");
+}
+
+#[test]
 fn the_reason_of_a_failure_is_cut() {
     let mut bed = Bed::new("CREATE TABLE t (n int)");
     bed.put("in/a", "€".repeat(5000));
