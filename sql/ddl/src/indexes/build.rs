@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{BulkLoader, BulkPush, Direction, KeyRange, Statement};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{Index, Table};
+use alluvium_executor::Reservation;
 use alluvium_executor::entry_sorter::EntrySorter;
 use alluvium_executor::table::{
     ColumnDecoder, IndexAccess, LoadingOutOfLine, OutOfLineLoader, OutOfLineValues, RowCodec, RunContext, TableAccess,
@@ -70,8 +71,9 @@ impl DdlTransaction<'_> {
         }
     }
 
-    fn sorter(&self) -> EntrySorter {
-        EntrySorter::new(self.context.work_mem_bytes, &self.context.spill_space)
+    pub(super) fn sorter(&self) -> EntrySorter {
+        let memory = Reservation::new(self.context.operator_memory, self.context.work_mem_bytes);
+        EntrySorter::within(memory, &self.context.spill_space)
     }
 
     /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those

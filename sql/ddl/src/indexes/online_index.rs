@@ -22,7 +22,6 @@ use alluvium_base::store::{
 };
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{CatalogChanges, Index, Oid, Table};
-use alluvium_executor::entry_sorter::EntrySorter;
 use alluvium_executor::table::{ColumnDecoder, IndexAccess, RowCodec};
 use alluvium_planner::stored::index_reads;
 use alluvium_storage::{Lsn, TreeId};
@@ -211,7 +210,7 @@ impl Build {
         };
         let (statement, tree) = (work.statement(), self.index.tree());
         // A unique key may pass from one row to another, so all old entries are removed before the first new one is added.
-        let mut added = EntrySorter::new(work.context.work_mem_bytes, &work.context.spill_space);
+        let mut added = work.sorter();
         let mut rows = 0;
         for range in ranges {
             let before = self.snapshot.scan(table.tree, range.clone(), Direction::Forward)?;

@@ -244,7 +244,8 @@ impl RowWriter {
         if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
             return InsertBuffer::None;
         }
-        let load = || TableLoader::begin(&self.access, cx.statement(), cx.exec().work_mem_bytes, cx.spill_space());
+        let (memory, work_mem_bytes) = (&cx.exec().operator_memory, cx.exec().work_mem_bytes);
+        let load = || TableLoader::begin(&self.access, cx.statement(), memory, work_mem_bytes, cx.spill_space());
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
             None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),

@@ -33,9 +33,14 @@ impl EntrySorter {
         Self { sorter: Sorter::new(usize::MAX, Arc::clone(space)), memory }
     }
 
-    /// Whether an entry of that many bytes stays within the limit of [`EntrySorter::new`], with nothing on disk.
-    pub(crate) fn has_room(&self, entry_bytes: usize) -> bool {
-        self.sorter.has_room(entry_bytes)
+    /// Whether an entry of that many bytes goes to memory, with nothing on disk. If so, its memory is set aside.
+    pub(crate) fn make_room(&mut self, entry_bytes: usize) -> bool {
+        let bytes = entry_bytes + Sorter::ENTRY_BYTES;
+        let has_room = self.sorter.has_room(entry_bytes) && self.memory.try_grow(bytes);
+        if has_room {
+            self.memory.shrink(bytes);
+        }
+        has_room
     }
 
     pub fn is_empty(&self) -> bool {

@@ -19,13 +19,14 @@ use super::long_key::is_abbreviated;
 use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
 use super::write_context::WriteContext;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
+use crate::{OperatorMemory, Reservation};
 
 /// Fills a table made or truncated by the running transaction and still empty.
 ///
 /// The first rows are kept in memory. If their keys ascend, they and the rows that follow go straight to the
 /// table's tree; a row whose key comes too late is kept aside and put at the end like any other write. If they
 /// do not, all rows are sorted first, in temporary files. Index entries are sorted on the side and written at
-/// the end. So memory is bounded by `work_mem` whatever the order.
+/// the end. So memory is bounded by `work_mem` and by [`OperatorMemory`] whatever the order.
 pub struct TableLoader {
     access: Arc<TableAccess>,
     loader: Option<Box<dyn BulkLoader>>,
@@ -36,6 +37,7 @@ pub struct TableLoader {
     /// Of the first rows.
     last_key: Vec<u8>,
     space: Arc<SpillSpace>,
+    memory: Arc<OperatorMemory>,
     rows_limit_bytes: usize,
     entries: Vec<EntrySorter>,
     /// Where the next row id comes from, once one was needed.
@@ -90,6 +92,7 @@ impl TableLoader {
     pub fn begin(
         access: &Arc<TableAccess>,
         statement: &Statement,
+        memory: &Arc<OperatorMemory>,
         work_mem_bytes: usize,
         spill_space: &Arc<SpillSpace>,
     ) -> Option<Self> {
@@ -100,17 +103,19 @@ impl TableLoader {
         // The store refuses a tree that has been written to.
         let loader = statement.bulk_load(access.tree()).ok()?;
         let share = work_mem_bytes / (1 + access.indexes().len());
+        let sorter = || EntrySorter::within(Reservation::new(memory, share), spill_space);
         Some(Self {
             access: Arc::clone(access),
             loader: Some(loader),
             // Row ids ascend.
             way: if access.key_columns().is_empty() { Way::InOrder } else { Way::First { ascending: true } },
-            rows: EntrySorter::new(share, spill_space),
+            rows: sorter(),
             pushed: 0,
             last_key: Vec::new(),
             space: Arc::clone(spill_space),
+            memory: Arc::clone(memory),
             rows_limit_bytes: share,
-            entries: access.indexes().iter().map(|_| EntrySorter::new(share, spill_space)).collect(),
+            entries: access.indexes().iter().map(|_| sorter()).collect(),
             row_ids: None,
             out_of_line: OutOfLineLoader::default(),
             encoder: RowEncoder::new(),
@@ -149,11 +154,11 @@ impl TableLoader {
     fn push_row(&mut self) -> Result<()> {
         if let Way::First { ascending } = self.way {
             let ascending = ascending && (self.pushed == 1 || self.key > self.last_key);
-            if self.rows.has_room(self.key.len() + self.value.len() + NUMBER_BYTES) {
+            if self.rows.make_room(self.key.len() + self.value.len() + NUMBER_BYTES) {
                 self.way = Way::First { ascending };
                 self.last_key.clone_from(&self.key);
             } else if ascending {
-                let rows = EntrySorter::new(self.rows_limit_bytes, &self.space);
+                let rows = EntrySorter::within(Reservation::new(&self.memory, self.rows_limit_bytes), &self.space);
                 let loader = self.loader.as_mut().expect("taken at the end only");
                 std::mem::replace(&mut self.rows, rows).finish(|key, stored| {
                     loader.push(key, split_number(stored).0)?;

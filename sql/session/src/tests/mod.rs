@@ -3,6 +3,7 @@
 mod auto_analyze;
 mod barriers;
 mod estimates;
+mod load_memory;
 mod lookup_batches;
 mod notifications;
 mod plan_variants;
