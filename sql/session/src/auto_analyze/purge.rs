@@ -1,4 +1,4 @@
-//! The purge of tombstones from GIN indexes. An index that is written to is purged once in `autovacuum_naptime`.
+//! The purge and compression of GIN indexes. An index that is written to is purged once in `autovacuum_naptime`.
 
 use alluvium_base::error::Result;
 use alluvium_catalog::Oid;

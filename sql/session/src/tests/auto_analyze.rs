@@ -53,6 +53,15 @@ impl World {
         })
     }
 
+    /// The number of keys in the tree of the first index of `t`.
+    fn index_keys(&self) -> usize {
+        let tree = table(&self.catalog(), "t").unwrap().indexes[0].tree();
+        let transaction = self.store.begin(Default::default(), Arc::new(Interrupt::of_process(1))).unwrap();
+        let statement = transaction.begin_query().unwrap();
+        let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward).unwrap();
+        std::iter::from_fn(|| cursor.advance().unwrap().then_some(())).count()
+    }
+
     fn catalog(&self) -> Arc<Catalog> {
         self.server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap()
     }
@@ -143,26 +152,40 @@ fn rows_that_ddl_removes_count_as_changed() {
 fn posting_lists_are_shared_by_writers_and_purged_beside_them() {
     let mut world = World::new(TABLE);
     world.run("CREATE INDEX ON t USING gin ((ARRAY[b % 2, 7]))");
-    let (store, tree) = (world.store.clone(), table(&world.catalog(), "t").unwrap().indexes[0].tree());
-    let stored_keys = || {
-        let transaction = store.begin(Default::default(), Arc::new(Interrupt::of_process(1))).unwrap();
-        let statement = transaction.begin_query().unwrap();
-        let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward).unwrap();
-        std::iter::from_fn(|| cursor.advance().unwrap().then_some(())).count()
-    };
-    assert!(stored_keys() < 10);
+    assert!(world.index_keys() < 10);
     let odd = "SET enable_seqscan = off; SELECT count(*) FROM t WHERE ARRAY[b % 2, 7] @> '{1, 7}'";
     let mut other = connect(&world.server);
     query(&mut other, "BEGIN ISOLATION LEVEL REPEATABLE READ");
     assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 101"), "DELETE 1");
     world.run("DELETE FROM t WHERE a <= 100; UPDATE t SET b = 0 WHERE a = 103; INSERT INTO t VALUES (1, 1)");
-    assert!(stored_keys() > 200);
+    assert!(world.index_keys() > 200);
     assert_eq!(world.run(odd), "200 SELECT 1");
     assert_eq!(world.pass(62)[2], 0);
-    assert!(stored_keys() < 13);
+    assert!(world.index_keys() < 13);
     assert_eq!(query(&mut other, odd), "249 SELECT 1");
     assert_eq!(query(&mut other, "COMMIT"), "COMMIT");
     assert_eq!(world.run(odd), "199 SELECT 1");
+    assert_eq!(world.run("SELECT * FROM alluvium_check('t')"), "SELECT 0");
+}
+
+#[test]
+fn loaded_entries_are_compressed_once_no_writer_is_open() {
+    let mut world = World::new("CREATE TABLE t (a int PRIMARY KEY, b int[]); CREATE INDEX ON t USING gin (b)");
+    world.run("INSERT INTO t SELECT n, ARRAY[n % 2, 7, 8, 9] FROM generate_series(1, 2100) n");
+    let odd = "SET enable_seqscan = off; SELECT count(*) FROM t WHERE b @> '{1, 7}'";
+    let (mut other, loaded) = (connect(&world.server), world.index_keys());
+    query(&mut other, "BEGIN");
+    assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 1"), "DELETE 1");
+    assert_eq!((world.pass(62)[2], world.index_keys()), (0, loaded));
+    query(&mut other, "COMMIT");
+    query(&mut other, "BEGIN ISOLATION LEVEL REPEATABLE READ");
+    assert_eq!(query(&mut other, odd), "1049 SELECT 1");
+    assert_eq!(world.pass(62)[2], 0);
+    assert!(world.index_keys() < loaded / 4);
+    assert_eq!(query(&mut other, "DELETE FROM t WHERE a = 3"), "DELETE 1");
+    assert_eq!(query(&mut other, odd), "1048 SELECT 1");
+    assert_eq!(query(&mut other, "COMMIT"), "COMMIT");
+    assert_eq!(world.run(odd), "1048 SELECT 1");
     assert_eq!(world.run("SELECT * FROM alluvium_check('t')"), "SELECT 0");
 }
 

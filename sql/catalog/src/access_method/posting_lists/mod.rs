@@ -1,21 +1,24 @@
-//! Posting lists: the compressed entries that the build of a GIN index writes.
+//! Posting lists: the compressed entries of a GIN index, which its build and [`Compression`] write.
 //!
 //! The index's tree has four regions. An entry begins with the number of its column, whose two high bits are free to name the region.
 //!
 //! ```text
 //!   region        key                        value
 //!   00 single     an entry                   empty
+//!   40 summary    this byte alone            the greatest row key that was listed after the build, if any
 //!   40 list       the last entry of a list   ascending entries, each without the bytes that it shares with the one before
 //!   80 tombstone  a removed entry            empty
-//!   C0 summary    this byte alone            the greatest row key in any list; absent if the build had no entries
+//!   C0 summary    this byte alone            the greatest row key that the build listed; absent if it had no entries
 //! ```
 //!
 //! The index has the single entries, and the listed ones that have no tombstone.
 //!
 //! - Writers write only single entries and tombstones. Both belong to one row, so writers neither wait nor conflict.
-//! - A listed entry that is removed never returns: it is added again as a single one. So [`purge`] can run beside writers.
-//! - A removal reads only the summary, so a tombstone may have no listed entry. It then hides nothing, and is purged like any other.
+//! - A listed entry that is removed is added again only as a single one. So [`purge`] can run beside writers.
+//! - A removal reads only the summaries, so a tombstone may have no listed entry. It then hides nothing, and is purged like any other.
+//! - [`Compression`] must not commit beside a writer, which may have read the old summary, or removed an entry and added it again.
 
+mod compress;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -25,6 +28,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::page::common_prefix_len;
 use alluvium_storage::varint::{Input, put_varint};
 
+pub use self::compress::Compression;
 pub use self::read::scan;
 pub(super) use self::read::{Entries, add_beginnings};
 pub use self::write::{ListLoader, purge, remove};
@@ -33,6 +37,8 @@ const SINGLES: u8 = 0x00;
 const LISTS: u8 = 0x40;
 const TOMBSTONES: u8 = 0x80;
 const SUMMARY: u8 = 0xC0;
+/// The summary of [`Compression`]. It precedes the lists, since only keys that are added at the end of a tree fill their pages.
+const LATER_SUMMARY: u8 = LISTS;
 
 /// A list ends with the entry that makes it this long. A search decodes half a list on average.
 const LIST_BYTES: usize = 384;

@@ -7,7 +7,7 @@ use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, Statement};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
-use super::{LISTS, ListReader, SINGLES, SUMMARY, TOMBSTONES, key_in};
+use super::{LATER_SUMMARY, LISTS, ListReader, SINGLES, SUMMARY, TOMBSTONES, key_in};
 
 /// Steps to a later key before the tree is searched for it.
 const MAX_STEPS: usize = 16;
@@ -133,7 +133,11 @@ impl Listed {
     /// Goes to the first list that ends at or after an entry.
     fn open_list(&mut self, entry: &[u8], statement: &Statement) -> Result<bool> {
         statement.interrupt().check()?;
-        let Some((key, value)) = self.lists.seek(&key_in(LISTS, entry), statement)? else { return Ok(false) };
+        let mut target = key_in(LISTS, entry);
+        if target == [LATER_SUMMARY] {
+            target.push(0);
+        }
+        let Some((key, value)) = self.lists.seek(&target, statement)? else { return Ok(false) };
         (self.last, self.list) = (key_in(SINGLES, key), ListReader::new(value));
         Ok(true)
     }

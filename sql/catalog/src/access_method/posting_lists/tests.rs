@@ -8,7 +8,8 @@ use alluvium_base::testing::MemoryStore;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
-use super::{Entries, LIST_BYTES, ListLoader, ListReader, SUMMARY, purge, remove, scan};
+use super::compress::STEP_ENTRIES;
+use super::{Compression, Entries, LIST_BYTES, ListLoader, ListReader, SUMMARY, purge, remove, scan};
 use crate::terms::{entries_between, put_term};
 
 /// Terms of three lengths, with zero bytes, in two columns.
@@ -75,6 +76,43 @@ fn lists_are_small_and_follow_writes_and_purges() {
         check(&transaction.begin_query().unwrap(), tree, &model);
     }
     assert_eq!(stored().0, [[SUMMARY]]);
+}
+
+#[test]
+fn single_entries_join_the_lists_unless_they_were_removed_meanwhile() {
+    let store = MemoryStore::default();
+    let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::of_process(1))).unwrap();
+    let (begin, mut model) = (|| transaction.begin_statement().unwrap(), BTreeSet::new());
+    let creator = begin();
+    let tree = transaction.create_tree().unwrap();
+    creator.finish();
+    // The rows of each round lie between those of the others.
+    for (round, is_added_again) in [(0, true), (1, true), (2, false), (3, true)] {
+        let writer = begin();
+        for entry in (0..STEP_ENTRIES as u32).map(|row| entry(5 * row + round)) {
+            writer.put(tree, &entry, Bytes::new()).unwrap();
+            model.insert(entry);
+        }
+        writer.finish();
+        let writer = begin();
+        let step = Compression::prepare(&writer, tree, 5).unwrap().unwrap();
+        let first = read(&writer, tree, KeyRange::ALL, false).0.swap_remove(0);
+        remove(&writer, tree, &[first.as_slice()]).unwrap();
+        if is_added_again {
+            writer.put(tree, &first, Bytes::new()).unwrap();
+        } else {
+            model.remove(&first);
+        }
+        writer.finish();
+        let compressor = begin();
+        assert_eq!(step.write(&compressor).unwrap(), is_added_again);
+        compressor.finish();
+        let reader = transaction.begin_query().unwrap();
+        check(&reader, tree, &model);
+        let (keys, lengths) = read(&reader, tree, KeyRange::ALL, false);
+        assert!(!keys.contains(&first) && lengths.iter().all(|bytes| *bytes < 2 * LIST_BYTES + 16));
+        assert_eq!(keys.len() < 100, round == 0, "later steps end at their limit of lists");
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use alluvium_storage::TreeId;
 use bytes::Bytes;
 
 use super::read::{SkipScan, below};
-use super::{LIST_BYTES, LISTS, ListReader, ListWriter, SINGLES, SUMMARY, TOMBSTONES, key_in};
+use super::{LATER_SUMMARY, LIST_BYTES, LISTS, ListReader, ListWriter, SINGLES, SUMMARY, TOMBSTONES, key_in};
 use crate::terms::row_key;
 
 /// A loader that takes entries and writes lists.
@@ -62,7 +62,10 @@ impl BulkLoader for ListLoader {
 pub fn remove(statement: &Statement, tree: TreeId, entries: &[&[u8]]) -> Result<()> {
     let Some(first) = entries.first() else { return Ok(()) };
     let key = row_key(first)?;
-    let may_be_listed = statement.get_latest(tree, &[SUMMARY])?.is_some_and(|greatest| *key <= greatest[..]);
+    let covers = |summary: u8| -> Result<bool> {
+        Ok(statement.get_latest(tree, &[summary])?.is_some_and(|greatest| *key <= greatest[..]))
+    };
+    let may_be_listed = covers(SUMMARY)? || covers(LATER_SUMMARY)?;
     for entry in entries {
         // A single entry needs no tombstone, but looking for it may take a round trip. A temporary tree is local, and never purged.
         if may_be_listed && (!tree.is_temporary() || statement.get_latest(tree, entry)?.is_none()) {
