@@ -29,6 +29,11 @@ const REWRITES: &str = "
     CREATE UNLOGGED TABLE later (n int REFERENCES late (n));
     ALTER TABLE late SET LOGGED;
     ALTER TABLE late ADD id serial PRIMARY KEY;
+    INSERT INTO kept VALUES (NULL);
+    ALTER TABLE kept SET UNLOGGED;
+    DELETE FROM kept WHERE n IS NULL;
+    ALTER TABLE kept ALTER n SET NOT NULL;
+    ALTER TABLE kept SET LOGGED;
     CREATE TABLE doomed ();
     DROP TABLE scratch, doomed;";
 

@@ -134,6 +134,12 @@ impl DdlTransaction<'_> {
             self.require_some_create(statement, before)?;
         }
         self.lock_users_of_old_names(statement, &outcome.permanent)?;
+        // After SET UNLOGGED, a subscriber's rows would become stale, and could fail a later statement.
+        for old in outcome.unrepeatable.keys().filter_map(|oid| before.table(*oid)) {
+            if old.is_publishable() && table_of(self, old.oid)?.marks.is_unlogged {
+                self.emit_truncation(old)?;
+            }
+        }
         self.emit_statement(self.portable_text(statement, before, &outcome)?)?;
         outcome.unrepeatable.iter().try_for_each(|(table, columns)| self.resend(&table_of(self, *table)?, columns))
     }
@@ -188,6 +194,11 @@ impl DdlTransaction<'_> {
         }
     }
 
+    /// Empties a subscriber's table, even if a foreign key refers to it.
+    fn emit_truncation(&self, table: &Table) -> Result<()> {
+        self.emit_statement(format!("TRUNCATE ONLY {}", self.catalog.qualified_name(table.schema, &table.name)))
+    }
+
     /// Replaces a subscriber's rows of a locked table, whose `computed` columns may differ there.
     fn resend(&self, table: &Arc<Table>, computed: &[usize]) -> Result<()> {
         let eval = self.context.eval;
@@ -203,12 +214,7 @@ impl DdlTransaction<'_> {
             Some((_, key)) if !computed.is_empty() && !key.iter().any(|at| computed.contains(at)) && is_referenced => {
                 self.for_each_row(table, &key, |_, row| capture.emit_deletion(row, &statement, eval))?;
             }
-            _ if is_referenced && !table.is_partitioned() => {
-                self.emit_statement(format!(
-                    "TRUNCATE ONLY {}",
-                    self.catalog.qualified_name(table.schema, &table.name)
-                ))?;
-            }
+            _ if is_referenced && !table.is_partitioned() => self.emit_truncation(table)?,
             _ => TableCapture::truncate(std::slice::from_ref(&capture), (false, false), &statement, eval)?,
         }
         let columns: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
