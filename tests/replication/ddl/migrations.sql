@@ -50,6 +50,11 @@ CREATE TABLE "articles_tags" ("article_id" bigint NOT NULL, "tag_id" bigint NOT 
 INSERT INTO articles_tags VALUES (1, 1), (1, 2), (2, 1);
 DELETE FROM articles_tags WHERE tag_id = 2;
 UPDATE articles_tags SET tag_id = 3 WHERE article_id = 2;
+ALTER TABLE "account" ADD "uuid" uuid DEFAULT gen_random_uuid() NOT NULL;
+ALTER TABLE "articles" ADD "uuid" uuid DEFAULT gen_random_uuid() NOT NULL;
+INSERT INTO articles_tags SELECT 3, generate_series(1, 600);
+ALTER TABLE "articles_tags" ADD "id" bigserial NOT NULL PRIMARY KEY;
+DELETE FROM articles_tags WHERE id % 100 = 0;
 
 -- Handwritten steps: settings, routines, several statements in one string, temporary tables and derived tables.
 CREATE SCHEMA "Audit";

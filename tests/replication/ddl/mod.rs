@@ -18,7 +18,7 @@ const PUBLICATION: &str = "CREATE PUBLICATION p FOR ALL TABLES WITH (ddl)";
 const WRITER: &str = "DO $$ BEGIN WHILE NOT EXISTS (TABLE done) LOOP
     INSERT INTO account (balance) VALUES (0); UPDATE account SET balance = balance + 1 WHERE id = 1; COMMIT; PERFORM pg_sleep(0.005);
     END LOOP; END $$";
-/// Statements that only Alluvium can publish. A foreign key refers to `account`.
+/// Further statements for Alluvium as the source. A foreign key refers to `account`.
 const REWRITES: &str = "
     ALTER TABLE account ADD token uuid NOT NULL DEFAULT gen_random_uuid();
     ALTER TABLE \"Audit\".sample ADD number serial PRIMARY KEY, ALTER weight TYPE int USING random() * 1000;
@@ -141,7 +141,11 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("23514"));
     for (statement, reason) in [
         ("DO $$ BEGIN EXECUTE 'CREATE SCHEMA a; CREATE SCHEMA b'; END $$", "text is unknown"),
-        ("ALTER TABLE account ADD luck float DEFAULT random()", "cannot be computed again"),
+        (
+            "ALTER ROLE migrator NOBYPASSRLS; SET ROLE migrator;
+             ALTER TABLE account ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY, ADD luck float DEFAULT random()",
+            "cannot be computed again",
+        ),
     ] {
         run(source, &format!("SET client_min_messages = error; {statement}"));
         wait_for_rows(target, &format!("SELECT error_detail ~ '{reason}' FROM alluvium_subscriptions"), "t");

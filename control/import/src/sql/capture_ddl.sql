@@ -119,12 +119,39 @@ CREATE FUNCTION alluvium.is_unrepeatable(statement text, reasons int) RETURNS bo
             GROUP BY p.proname HAVING bool_and(p.provolatile <> 'i'))
 $$;
 
+-- Records statements that replace a subscriber's rows of a locked table. An UPDATE here would fire triggers, and need an unchanged key.
+CREATE FUNCTION alluvium.resend(relation regclass) RETURNS void LANGUAGE plpgsql
+SET DateStyle = ISO SET IntervalStyle = iso_8601 SET extra_float_digits = 3 SET row_security = off AS $$
+DECLARE
+    settings CONSTANT text := '{"search_path": "pg_catalog", "array_nulls": "on"}';
+    max_rows CONSTANT int := 500; max_bytes CONSTANT int := 262144;  -- at which a statement ends
+    names text; literals text; tuple text; source refcursor;
+    batch text[] := '{}'; bytes int := 0;
+BEGIN
+    SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum), string_agg(format('format(''%%L'', %I) COLLATE "C"', attname), ', ' ORDER BY attnum)
+    INTO names, literals FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
+    INSERT INTO alluvium.ddl VALUES (current_user, settings, format('TRUNCATE ONLY %s', relation));
+    OPEN source NO SCROLL FOR EXECUTE format('SELECT array_to_string(ARRAY[%s], '','') FROM ONLY %s', literals, relation);
+    LOOP
+        FETCH source INTO tuple;
+        IF bytes > 0 AND (tuple IS NULL OR cardinality(batch) = max_rows OR bytes >= max_bytes) THEN
+            INSERT INTO alluvium.ddl VALUES (current_user, settings,
+                format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE VALUES (%s)', relation, names, array_to_string(batch, '),(')));
+            batch := '{}'; bytes := 0;
+        END IF;
+        EXIT WHEN tuple IS NULL;
+        batch := batch || tuple; bytes := bytes + octet_length(tuple);
+    END LOOP;
+    CLOSE source;
+END $$;
+
 -- Records the statement of an event.
 CREATE FUNCTION alluvium.record(tag text, context text, settings jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     statement text := alluvium.running_statement(context);
     has_dropped bool := alluvium.swap('dropped') IS NOT NULL;
     rewritten int := alluvium.swap('rewritten');
+    tables oid[] := string_to_array(alluvium.swap('tables'), ',');
     known text[] := alluvium.swap('columns');
     is_unlogged bool; obstacle text;
 BEGIN
@@ -142,11 +169,14 @@ BEGIN
         is_unlogged := tag ~ ' TABLE$' AND EXISTS (
             SELECT FROM pg_event_trigger_ddl_commands() JOIN pg_class c ON c.oid = objid WHERE c.relpersistence = 'u');
     END IF;
+    tables := ARRAY(SELECT oid FROM pg_class
+        WHERE oid = ANY (tables) AND (relkind, relpersistence) = ('r', 'p') AND alluvium.is_unrepeatable(statement, rewritten));
     obstacle := CASE
         WHEN tag ~ 'USER MAPPING|SERVER|FOREIGN' THEN 'it may hold credentials'
         WHEN statement IS NULL OR tag <> 'SELECT INTO' AND statement NOT ILIKE split_part(tag, ' ', 1) || '%' THEN 'its text is unknown'
         WHEN is_unlogged THEN 'the rows of an unlogged table are not published'
-        WHEN alluvium.is_unrepeatable(statement, rewritten) THEN 'it has rewritten a table with values that cannot be computed again' END;
+        WHEN EXISTS (SELECT FROM unnest(tables) t WHERE row_security_active(t) OR NOT has_table_privilege(t, 'SELECT'))
+            THEN 'it has rewritten rows that its role cannot read, with values that cannot be computed again' END;
     IF obstacle IS NOT NULL THEN
         RAISE WARNING 'this % stops the replication to Alluvium: %', tag, obstacle;
         statement := format('-- %s: %s', tag, obstacle);
@@ -155,6 +185,7 @@ BEGIN
     IF known IS NOT NULL AND statement ~* '\madd\M' THEN
         INSERT INTO alluvium.ddl SELECT current_user, settings, alluvium.pinned_defaults(known);
     END IF;
+    PERFORM alluvium.resend(t) FROM unnest(tables) t WHERE obstacle IS NULL;
 END $$;
 
 -- The tables that owe their REPLICA IDENTITY FULL to these triggers. It is unlogged so that it is not published.
@@ -209,7 +240,8 @@ BEGIN
         PERFORM alluvium.swap('dropped', 'some') FROM pg_event_trigger_dropped_objects()
         WHERE original AND NOT is_temporary AND object_identity !~ '(^| )(pg_temp(_\d+)?|alluvium|alluvium_import)(\.|$)';
     ELSIF event = 'table_rewrite' THEN
-        PERFORM alluvium.swap('rewritten', pg_event_trigger_table_rewrite_reason()::text)
+        PERFORM alluvium.swap('rewritten', pg_event_trigger_table_rewrite_reason()::text),
+            alluvium.swap('tables', concat_ws(',', alluvium.swap('tables'), pg_event_trigger_table_rewrite_oid()))
         WHERE pg_relation_size(pg_event_trigger_table_rewrite_oid()) > 0;
     ELSIF is_start AND tag = 'ALTER TABLE' THEN
         PERFORM alluvium.swap('columns', ARRAY(SELECT attrelid || '.' || attnum FROM pg_attribute WHERE atthasmissing)::text);

@@ -8,7 +8,8 @@ use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{Catalog, Oid, Subscription, Table};
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
-use alluvium_syntax::ast::{Ddl, ParsedStatement, Statement};
+use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, Statement};
+use alluvium_types::Row;
 
 use super::{Applier, violation};
 use crate::replication::subscriptions::progress::Copied;
@@ -90,6 +91,15 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
                 runner.run_command(truncate).map(drop)
             });
         }
+        // PostgreSQL's event trigger sends the rows of a rewritten table in this form.
+        [ParsedStatement { ast: Statement::Dml(Dml::Insert(_)), .. }] => {
+            return as_at_source(runner, role, row, || {
+                let _apply = runner.context.enter(FrameKind::Apply);
+                let (prepared, values) = (runner.prepare_private(&row.statement, &[])?, Row::new());
+                let plan = runner.locked_plan(&prepared, &values)?;
+                runner.start(&plan, values.into(), runner.context.eval_context(), u32::MAX).map(drop)
+            });
+        }
         // Where PostgreSQL's event trigger cannot tell the statement, it sends the reason as a comment.
         [] => return Err(SqlError::unsupported("a schema change that the publisher could not capture")),
         _ => return Err(violation("expected one DDL statement of a kind that is published")),
@@ -99,12 +109,17 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     if let Ddl::CreateTableAs(create) = &mut statement {
         create.with_data &= create.materialized;
     }
+    as_at_source(runner, role, row, || runner.execute_ddl(&statement, &row.statement, None).map(drop))
+}
+
+/// Runs `work` with the role and the settings of a statement.
+fn as_at_source(runner: &Runner, role: Oid, row: &DdlRow, work: impl FnOnce() -> Result<()>) -> Result<()> {
     let context = &runner.context;
     context.restricted(role, || {
         for (name, value) in row.settings.iter().map(|(name, value)| (name.as_str(), value.as_str())).chain(SETTINGS) {
             context.set_setting(name, Some(value), Scope::Local)?;
         }
         context.settings_changed();
-        runner.execute_ddl(&statement, &row.statement, None).map(drop)
+        work()
     })
 }

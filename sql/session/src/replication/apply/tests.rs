@@ -186,6 +186,7 @@ fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
         (["app", "{}", "CREATE TEMP TABLE n ()"], 30, Some("42501")),
         (["app", "{}", "TRUNCATE ONLY public.other"], 30, Some("42501")),
         (["app", "{}", "TRUNCATE ONLY public.t"], 19, Some("55000")),
+        (["app", "{}", "INSERT INTO public.other DEFAULT VALUES"], 30, Some("42501")),
         (["app", "{}", escape], 30, Some("42501")),
         (["app", "{}", "ALTER ROLE app PASSWORD 'known'"], 30, Some("08P01")),
         (["app", "{}", "CREATE TABLE public.n (); COMMIT"], 30, Some("08P01")),
