@@ -69,6 +69,8 @@ pub struct SessionContext {
     pub(super) validated_plans: Mutex<super::statements::prepared::ValidatedPlans>,
     /// The last version of the store's catalog for which the database's catalog was found to have been read.
     catalog_read_at: AtomicU64,
+    /// The number of constants such as `'now'` that have been read.
+    pub(super) clock_reads: AtomicU64,
     /// Session state read by the statement that is being planned.
     planning: Mutex<Option<PlanningReads>>,
     pub(super) advisory: Mutex<AdvisoryLocks>,
@@ -149,6 +151,7 @@ impl SessionContext {
             environment: Mutex::new(environment),
             validated_plans: Mutex::default(),
             catalog_read_at: AtomicU64::new(u64::MAX),
+            clock_reads: AtomicU64::new(0),
             planning: Mutex::default(),
             listed: Mutex::default(),
             sql_statements: Mutex::default(),
@@ -434,6 +437,14 @@ impl SessionContext {
         if settings.changes() != before {
             caller.formats.change(formats_of(settings.typed()));
         }
+        result
+    }
+
+    /// Runs `work` with another value of `transaction_timestamp()`.
+    pub(super) fn at_transaction_time<T>(&self, time_us: i64, work: impl FnOnce() -> T) -> T {
+        let own_us = std::mem::replace(&mut self.state.lock().transaction_started_us, time_us);
+        let result = work();
+        self.state.lock().transaction_started_us = own_us;
         result
     }
 

@@ -1,6 +1,7 @@
 //! Functions whose answer depends on the session: settings, sequences, identity, other sessions.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
@@ -258,6 +259,11 @@ impl SessionFunctions for SessionContext {
 
     fn clock_was_read(&self) {
         self.note_read(|reads| reads.clock = true);
+        self.clock_reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn clock_reads(&self) -> u64 {
+        self.clock_reads.load(Ordering::Relaxed)
     }
 
     fn relation_name(&self, oid: u32) -> Option<String> {

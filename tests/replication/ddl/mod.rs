@@ -132,7 +132,11 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     run(target, SCHEMA);
     subscribe(source, target, "WITH (ddl_role = postgres)");
     run(source, "SELECT pg_create_logical_replication_slot('seen', 'test_decoding')");
-    migrate(source, target, "ALTER ROLE migrator PASSWORD 'sesame'\\; CREATE TABLE last ();");
+    migrate(
+        source,
+        target,
+        "ALTER ROLE migrator PASSWORD 'sesame'\\; CREATE TABLE last (at timestamptz DEFAULT 'now');",
+    );
     assert_eq!(
         run(source, "SELECT bool_or(data ~ 'sesame') FROM pg_logical_slot_get_changes('seen', NULL, NULL)"),
         "f"
@@ -179,8 +183,17 @@ fn only_statements_about_permanent_objects_of_the_database_are_published() {
     let covered =
         "SELECT pubname, ddl, tablename FROM alluvium_publications LEFT JOIN pg_publication_tables USING (pubname)";
     assert_eq!(run(address, &format!("{covered} ORDER BY 1")), "p|t|ddl\nplain|f|");
+    run(
+        address,
+        "CREATE TABLE days (d date DEFAULT now(), word text DEFAULT 'now') PARTITION BY LIST (d);
+         CREATE TABLE first_day PARTITION OF days FOR VALUES IN ('2020-01-01'); CREATE TEMP TABLE own (d date DEFAULT 'now')",
+    );
     for (script, code) in [
         ("CREATE ROLE guest; SET ROLE guest; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO r", "42501"),
+        ("CREATE TABLE timed (at timestamptz DEFAULT 'now')", "0A000"),
+        ("CREATE VIEW timed AS SELECT '{today}'::date[]", "0A000"),
+        ("CREATE TABLE day PARTITION OF days FOR VALUES IN (CURRENT_DATE)", "0A000"),
+        ("CREATE INDEX CONCURRENTLY ON first_day (d) WHERE d > 'yesterday'", "0A000"),
         ("DROP TABLE alluvium.ddl", "55000"),
         ("ALTER PUBLICATION p SET (publish = 'insert')", "22023"),
         ("CREATE TEMP TABLE t (n int); CREATE TABLE copy (LIKE t)", "0A000"),

@@ -248,6 +248,7 @@ BEGIN
     -- A table must be defined before its rows.
     ELSIF is_start = (tag IN ('CREATE TABLE AS', 'SELECT INTO')) THEN
         SELECT jsonb_object_agg(name, current_setting(name)) || jsonb_build_object('standard_conforming_strings', conforming,
+            'transaction_time', ((extract(epoch FROM now()) - 946684800) * 1000000)::bigint::text,
             'search_path', array_to_string(ARRAY(SELECT quote_ident(part) FROM unnest(path) part WHERE part !~ '^pg_temp'), ', '))
         INTO settings FROM unnest(ARRAY['DateStyle', 'IntervalStyle', 'TimeZone', 'array_nulls', 'bytea_output',
             'default_text_search_config', 'extra_float_digits', 'transform_null_equals']) name;

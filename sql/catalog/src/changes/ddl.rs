@@ -16,6 +16,8 @@ pub struct DdlRow {
     /// Values of [`DdlRow::SETTINGS`]. The column holds them as a JSON object.
     pub settings: BTreeMap<String, String>,
     pub statement: String,
+    /// The meaning of `'now'`, in microseconds since 2000. Only PostgreSQL sends it, as `transaction_time` among the settings.
+    pub transaction_time_us: Option<i64>,
 }
 
 impl DdlRow {
@@ -48,12 +50,21 @@ impl DdlRow {
     /// Reads the texts of the columns. 08P01 for malformed or unknown settings.
     pub fn decode([role, settings, statement]: [&str; 3]) -> Result<Self> {
         const MAX_SETTINGS_BYTES: usize = 1 << 20;
-        let settings = (settings.len() <= MAX_SETTINGS_BYTES)
+        /// About a thousand years.
+        const MAX_TIME_US: i64 = 1 << 55;
+        let invalid = || SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid settings of a replicated statement");
+        let mut settings = (settings.len() <= MAX_SETTINGS_BYTES)
             .then(|| serde_json::from_str::<BTreeMap<String, String>>(settings).ok())
             .flatten()
-            .filter(|settings| settings.keys().all(|name| Self::SETTINGS.contains(&name.as_str())))
-            .ok_or_else(|| SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid settings of a replicated statement"))?;
-        Ok(Self { role: role.to_owned(), settings, statement: statement.to_owned() })
+            .ok_or_else(invalid)?;
+        let transaction_time_us = settings
+            .remove("transaction_time")
+            .map(|text| text.parse::<i64>().ok().filter(|time| (0..MAX_TIME_US).contains(time)).ok_or_else(invalid))
+            .transpose()?;
+        if !settings.keys().all(|name| Self::SETTINGS.contains(&name.as_str())) {
+            return Err(invalid());
+        }
+        Ok(Self { role: role.to_owned(), settings, statement: statement.to_owned(), transaction_time_us })
     }
 }
 

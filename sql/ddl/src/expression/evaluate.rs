@@ -44,7 +44,8 @@ impl DdlTransaction<'_> {
         let columns = table.map(scope).unwrap_or_default();
         let relation = table.map_or("", |table| &table.name);
         let collations: Vec<_> = table.iter().flat_map(|table| &table.columns).map(|column| column.collation).collect();
-        bind_scalar(written, ScalarColumns { relation, columns: &columns }, &collations, target, &self.plan_context())
+        let columns = ScalarColumns { relation, columns: &columns };
+        self.watching_clock(|| bind_scalar(written, columns, &collations, target, &self.plan_context()))
     }
 
     /// Refuses a default that does not fit its column: 42804.

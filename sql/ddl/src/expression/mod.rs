@@ -26,7 +26,7 @@ impl DdlTransaction<'_> {
         let mut locked: Vec<Oid> = Vec::new();
         loop {
             let context = PlanContext { source: self.source, ..self.plan_context() };
-            let definition = bind(Definer { role: self.context.role }, &context)?;
+            let definition = self.watching_clock(|| bind(Definer { role: self.context.role }, &context))?;
             let known = locked.len();
             for oid in definition.dependencies().iter().filter_map(Dependency::object) {
                 if !locked.contains(&oid) {

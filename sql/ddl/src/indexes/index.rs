@@ -86,6 +86,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
     if statement.concurrently && !work.is_temporary(table.schema) {
+        work.refuse_local_constant()?;
         changed.indexes.push(work.create_online(&table, &index)?);
     } else {
         changed.indexes.push(work.build_locked(&table, index)?);

@@ -578,6 +578,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
         let now = context.transaction_timestamp_us;
         match fields.special {
             Some(Special::Now) => {
+                context.session.clock_was_read();
                 let local = local_from_utc(&context.time_zone(), now);
                 return Ok((local.rem_euclid(DAY_US), -offset_at(&context.time_zone(), now)));
             }

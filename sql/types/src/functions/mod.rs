@@ -154,6 +154,10 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Told when a value depended on the time of the transaction (`'now'`, `'today'`): a plan that holds it is not kept.
     fn clock_was_read(&self) {}
+    /// The number of calls of [`Self::clock_was_read`] so far.
+    fn clock_reads(&self) -> u64 {
+        0
+    }
     /// Starts a query that cannot write, at the snapshot of the calling statement. Returns the types of its columns, and its rows.
     fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
         Err(alluvium_base::error::SqlError::unsupported("running a query without a session"))

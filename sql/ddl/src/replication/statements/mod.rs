@@ -10,10 +10,11 @@
 
 mod portable;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::{DdlRow, new_tables_lock};
 use alluvium_catalog::persistence::object::ObjectKey;
@@ -21,7 +22,7 @@ use alluvium_catalog::{Catalog, Column, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX,
 use alluvium_executor::TableCapture;
 use alluvium_executor::table::require_immutable;
 use alluvium_planner::plan::Expr;
-use alluvium_syntax::ast::{CreateTableAs, Ddl, Statement};
+use alluvium_syntax::ast::{self, CreateTableAs, Ddl, Statement};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum};
 
@@ -41,6 +42,8 @@ pub(crate) struct Outcome {
     /// The permanent objects whose catalog rows it has written or deleted.
     permanent: BTreeSet<Oid>,
     has_temporary: bool,
+    /// Whether it has computed a constant that would be another at a subscriber, such as `'now'`.
+    has_local_constant: Cell<bool>,
     /// The objects on which it had the right to grant or revoke something.
     granted: BTreeSet<Oid>,
     /// The values that stable defaults have given to existing rows, by the name of the new column.
@@ -62,6 +65,16 @@ impl Outcome {
     /// Notes a GRANT or REVOKE by a role with the grant option.
     pub fn note_grant(&mut self, object: Oid) {
         self.granted.insert(object);
+    }
+
+    /// Notes the value of a partition bound. The cast of a literal depends only on settings, which are sent.
+    pub fn note_bound(&self, written: &ast::Expr, bound: &Expr) {
+        match &written.kind {
+            ast::ExprKind::Literal(_) => {}
+            ast::ExprKind::Cast { operand, .. } if operand.as_literal().is_some() => {}
+            _ if require_immutable(bound, "").is_ok() => {}
+            _ => self.has_local_constant.set(true),
+        }
     }
 
     /// Notes that the changes of a table have not been captured so far.
@@ -86,6 +99,12 @@ impl Outcome {
     }
 }
 
+fn local_constant() -> SqlError {
+    SqlError::unsupported("publishing a constant such as 'now' or a mutable partition bound")
+        .with_detail("A subscriber would compute another value.")
+        .with_hint("Write the value itself. For the time of each use, write now() or CURRENT_DATE without quotes.")
+}
+
 impl DdlTransaction<'_> {
     /// Creates `alluvium.ddl` unless it exists.
     pub(super) fn provide_ddl_table(&mut self) -> Result<()> {
@@ -106,6 +125,22 @@ impl DdlTransaction<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Runs `bind`, and notes whether it has read a constant such as `'now'`.
+    pub fn watching_clock<T>(&self, bind: impl FnOnce() -> T) -> T {
+        let session = &self.context.eval.session;
+        let reads = session.clock_reads();
+        let bound = bind();
+        if session.clock_reads() != reads {
+            self.outcome.has_local_constant.set(true);
+        }
+        bound
+    }
+
+    /// Precedes work in other transactions, which a refusal at the end of the statement would not undo.
+    pub fn refuse_local_constant(&mut self) -> Result<()> {
+        if self.outcome.has_local_constant.get() && self.publishes_ddl()? { Err(local_constant()) } else { Ok(()) }
     }
 
     /// Follows each statement, and captures it if it is published. `before` is the catalog with which it began.
@@ -132,6 +167,9 @@ impl DdlTransaction<'_> {
         }
         if matches!(statement, Ddl::AlterDefaultPrivileges(_) | Ddl::DropOwned(_)) {
             self.require_some_create(statement, before)?;
+        }
+        if outcome.has_local_constant.get() {
+            return Err(local_constant());
         }
         self.lock_users_of_old_names(statement, &outcome.permanent)?;
         // After SET UNLOGGED, a subscriber's rows would become stale, and could fail a later statement.
@@ -187,7 +225,7 @@ impl DdlTransaction<'_> {
             .iter()
             .filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX) && !name.is_empty());
         settings.insert("search_path".to_owned(), Vec::from_iter(path.map(|name| quote_identifier(name))).join(", "));
-        let row = DdlRow { role: self.current_role()?.name.clone(), settings, statement };
+        let row = DdlRow { role: self.current_role()?.name.clone(), settings, statement, transaction_time_us: None };
         match TableCapture::for_ddl(self.catalog.ddl_table()?, &self.catalog, eval)? {
             Some(capture) => capture.insert(&row.encode(), &self.statement(), eval),
             None => Ok(()),

@@ -135,6 +135,7 @@ impl DdlTransaction<'_> {
             };
             self.place(SqlError::new(state, message), expr.start())
         })?;
+        self.outcome.note_bound(expr, &bound);
         Ok(BoundValue { data_type, value: self.evaluate(bound)? })
     }
 

@@ -112,7 +112,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     as_at_source(runner, role, row, || runner.execute_ddl(&statement, &row.statement, None).map(drop))
 }
 
-/// Runs `work` with the role and the settings of a statement.
+/// Runs `work` with the role, the settings and the time of a statement.
 fn as_at_source(runner: &Runner, role: Oid, row: &DdlRow, work: impl FnOnce() -> Result<()>) -> Result<()> {
     let context = &runner.context;
     context.restricted(role, || {
@@ -120,6 +120,9 @@ fn as_at_source(runner: &Runner, role: Oid, row: &DdlRow, work: impl FnOnce() ->
             context.set_setting(name, Some(value), Scope::Local)?;
         }
         context.settings_changed();
-        work()
+        match row.transaction_time_us {
+            Some(time_us) => context.at_transaction_time(time_us, work),
+            None => work(),
+        }
     })
 }

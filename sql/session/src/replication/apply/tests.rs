@@ -191,6 +191,7 @@ fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
         (["app", "{}", "ALTER ROLE app PASSWORD 'known'"], 30, Some("08P01")),
         (["app", "{}", "CREATE TABLE public.n (); COMMIT"], 30, Some("08P01")),
         (["app", r#"{"role": "boss"}"#, create], 30, Some("08P01")),
+        (["app", r#"{"transaction_time": "9000000000000000000"}"#, create], 30, Some("08P01")),
         (["app", long.as_str(), create], 30, Some("08P01")),
         (["app", "{}", "ALTER TABLE public.t ALTER id TYPE int8 USING id * 2"], 19, Some("55000")),
     ] {
