@@ -304,3 +304,33 @@ fn rounds_need_a_streak_and_get_a_share_of_the_time() {
     assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN, STREAK_LIMIT as u64), 0);
     assert_eq!(turns(FAILURES_BEFORE_ROUND + 3 * ROUND_SHARE, SHORTEST_TURN, 0), 4);
 }
+
+#[test]
+fn a_round_meets_a_retry_after_equal_long_pauses() {
+    let gets_turn = |pause: fn(u32) -> Duration| {
+        let (mut rounds, mut now) = (Rounds::default(), Instant::now());
+        (0..2 * FAILURES_BEFORE_ROUND).any(|number| {
+            rounds.fail(1, 0, now, now);
+            assert_eq!(rounds.earned_turn(1, now + STREAK_PAUSE), None, "no turns during the pause");
+            now += pause(number);
+            rounds.earned_turn(1, now).is_some()
+        })
+    };
+    assert!(gets_turn(|number| Duration::from_millis(1000 + u64::from(number % 2) * 50)));
+    assert!(gets_turn(|_| LONGEST_PAUSE));
+    assert!(!gets_turn(|_| LONGEST_PAUSE * 2));
+    assert!(!gets_turn(|number| STREAK_PAUSE * (2 + number % 2)));
+}
+
+#[test]
+fn frequent_failures_do_not_take_every_round() {
+    let (mut rounds, start, tick) = (Rounds::default(), Instant::now(), Duration::from_millis(1));
+    assert!((0..10_000_u32).any(|number| {
+        let (began, now) = (start + tick * number, start + tick * (number + 1));
+        rounds.fail(1, 0, began, now);
+        if number.is_multiple_of(300) {
+            rounds.fail(2, 0, began, now);
+        }
+        rounds.earned_turn(2, now).is_some()
+    }));
+}
