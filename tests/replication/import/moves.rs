@@ -51,6 +51,9 @@ fn an_application_moves_in_and_back_under_load() {
     import.at_target(r#"TRUNCATE "it's ""odd"""; CREATE TABLE added (id serial); INSERT INTO added DEFAULT VALUES"#);
     import.fails(&["rollback"], &["missing at the source", "added"]);
     run(import.source, &format!("{BYPASS} CREATE TABLE added (id serial)"));
+    run(import.source, &format!("{BYPASS} CREATE TABLE dropped (id int)"));
+    import.fails(&["rollback"], &["missing at the target", "dropped"]);
+    run(import.source, &format!("{BYPASS} DROP TABLE dropped"));
     assert!(import.ctl(&["status"]).contains("not protected from late writes"));
     import.ctl(&["rollback"]);
     load.wait_for_writes(import.source);

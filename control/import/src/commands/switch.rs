@@ -149,6 +149,10 @@ impl Import<'_> {
             return Err(failure(format!("slot {} at the {old} is missing or lost", stream.name)));
         }
         let (layout, streamed) = (Layout::shared(stream.from, stream.to, &left_out)?, stream.tables()?);
+        if old == Side::Target {
+            // The rows of a table or partition that the target has dropped would return.
+            Layout::shared(stream.to, stream.from, &left_out)?;
+        }
         if self.state.plan.has_way_back {
             transfer::require_replica_role(&self.source, &layout, &streamed)?;
         }
