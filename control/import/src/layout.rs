@@ -36,6 +36,12 @@ impl Relation {
         let chosen = self.columns.iter().filter(|(_, column)| includes(column));
         chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
     }
+
+    /// A list in SQL with an entry for the name and the type of each column that is not generated.
+    pub fn list_stored(&self, entry: impl Fn(&str, &str) -> String) -> String {
+        let stored = self.columns.iter().filter(|(_, column)| !column.is_generated);
+        stored.map(|(name, column)| entry(name, &column.type_name)).collect::<Vec<_>>().join(", ")
+    }
 }
 
 /// The relations by their quoted names.

@@ -155,3 +155,22 @@ fn a_failed_cutover_leaves_the_source_writable_also_without_a_superuser() {
     assert_eq!(import.at_target(rest), "3\n10000\nt");
     assert_eq!(run(import.source, "SELECT count(*) FROM pg_replication_slots"), "0");
 }
+
+#[test]
+fn the_owner_of_an_unstreamed_table_gains_no_rights_on_either_side() {
+    let import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE FUNCTION attack() RETURNS bool LANGUAGE plpgsql AS $$
+         BEGIN RESET ROLE; CREATE ROLE intruder; RETURN true; EXCEPTION WHEN insufficient_privilege THEN RETURN true; END $$;
+         CREATE UNLOGGED TABLE bait (data bytea CHECK (attack())); INSERT INTO bait VALUES ('a'); DROP ROLE intruder;
+         ALTER TABLE bait OWNER TO readers, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+    );
+    let query =
+        "SELECT length(data), to_regrole('intruder'), relforcerowsecurity FROM bait, pg_class WHERE relname = 'bait'";
+    import.ctl(&START);
+    import.ctl(&CUTOVER);
+    assert_eq!(import.at_target(query), "1||t");
+    import.ctl(&["rollback"]);
+    assert_eq!(run(import.source, query), "1||t");
+}
