@@ -24,6 +24,7 @@ fn schema_changes_follow_the_writes_there_and_back() {
     // This makes every version apply rows as the subscription's owner.
     run(moving.source, "ALTER TABLE keyed ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
     moving.ctl(&["verify"]);
+    run(moving.source, "INSERT INTO recent VALUES (-1)");
     moving.fails(&CUTOVER, &["--trust-role shop"]);
     moving.ctl(&[CUTOVER, ["--trust-role", "shop"]].concat());
     moving.at_target("SET ROLE shop; CREATE SCHEMA brief; DROP SCHEMA brief");
@@ -32,7 +33,9 @@ fn schema_changes_follow_the_writes_there_and_back() {
     );
     // The way back stops here until the source has the role.
     moving.at_target("CREATE ROLE late; CREATE TABLE owned (id int PRIMARY KEY); ALTER TABLE owned OWNER TO late");
+    moving.at_target("UPDATE recent SET id = -2 WHERE id = -1");
     moving.ctl(&["rollback"]);
+    assert_eq!(run(moving.source, "SELECT id FROM recent WHERE id < 0"), "-2", "an unlogged table is copied back");
     run(moving.source, "DROP TABLE owned; DROP ROLE late");
     assert_eq!(run(moving.source, "SELECT count(*) FROM pg_roles WHERE rolsuper AND rolname ~ '^alluvium'"), "0");
     moving.ctl(&["abort"]);

@@ -5,4 +5,4 @@ SELECT c.oid, c.relkind, c.relpersistence, c.relreplident, c.relowner, c.relname
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p', 'S') AND n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', 'alluvium_import')
     AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')
-    AND NOT (n.nspname = 'alluvium' AND c.relname = 'ddl')
+    AND NOT (n.nspname = 'alluvium' AND c.relname IN ('ddl', 'keyless'))
