@@ -107,7 +107,7 @@ impl Drop for Bed {
     }
 }
 
-fn wait_until(is_done: impl Fn() -> bool) {
+pub(super) fn wait_until(is_done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_done() {
         assert!(Instant::now() < deadline, "the condition was not met in time");
@@ -350,4 +350,24 @@ fn statements_about_owned_objects_keep_the_definition_that_they_waited_for() {
         bed.check_waits_for(script, || bed.run(&mut connect(&bed.server), ddl).unwrap());
     }
     bed.check(&[("INSERT INTO t VALUES (1, 2, 3)", "Insert t (1,2,3)"), ("SELECT 'a'::e", "")]);
+}
+
+#[test]
+fn statements_about_owned_objects_undo_no_drop_or_rename() {
+    let objects = "CREATE OPERATOR === (function = same, leftarg = int, rightarg = int); CREATE COLLATION c FROM \"C\";
+        CREATE TEXT SEARCH CONFIGURATION s (COPY = simple); CREATE EXTENSION pgcrypto";
+    let bed = Bed::new(&format!(
+        "CREATE ROLE a SUPERUSER; CREATE ROLE b SUPERUSER; CREATE FUNCTION same(int, int) RETURNS bool RETURN true;
+         SET ROLE a; {objects}; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO b; RESET ROLE"
+    ));
+    for (script, ddl) in [
+        ("DROP OPERATOR === (int, int)", "REASSIGN OWNED BY a TO b"),
+        ("DROP COLLATION c", "REASSIGN OWNED BY b TO a"),
+        ("DROP TEXT SEARCH CONFIGURATION s", "REASSIGN OWNED BY a TO b"),
+        ("DROP EXTENSION pgcrypto", "REASSIGN OWNED BY b TO a"),
+        ("ALTER ROLE a RENAME TO renamed", "DROP OWNED BY b"),
+    ] {
+        bed.check_waits_for(script, || bed.run(&mut connect(&bed.server), ddl).unwrap());
+    }
+    bed.run(&mut connect(&bed.server), &format!("SET ROLE renamed; {objects}")).unwrap();
 }

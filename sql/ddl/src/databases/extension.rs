@@ -16,7 +16,7 @@ use crate::drop::Target;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
 /// Name space of extensions for name locks: no schema has this OID.
-const EXTENSION_SPACE: Oid = 2;
+pub(crate) const EXTENSION_SPACE: Oid = 2;
 
 /// An extension by name, or 42704.
 pub(crate) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {

@@ -14,6 +14,7 @@ use alluvium_catalog::{
 use alluvium_syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
 use alluvium_types::text_search::objects::TextSearchObject;
 
+use crate::databases::extension::EXTENSION_SPACE;
 use crate::drop::Target;
 use crate::transaction::DdlTransaction;
 
@@ -138,7 +139,9 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         role.default_privileges.iter().any(|defaults| owned(role.oid) || granted(&defaults.privileges))
     };
     for role in work.catalog.roles().filter(with_defaults).cloned().collect::<Vec<_>>() {
-        let mut changed = Role::clone(&role);
+        work.lock(role.oid, TableLockMode::AccessExclusive)?;
+        work.refresh()?;
+        let Some(mut changed) = work.catalog.role(role.oid).map(|now| Role::clone(now)) else { continue };
         let here = work.context.database;
         changed.default_privileges.retain(|defaults| defaults.database != here || !owned(role.oid));
         for defaults in changed.default_privileges.iter_mut().filter(|defaults| defaults.database == here) {
@@ -150,13 +153,21 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     Ok(())
 }
 
-/// Locks the types, routines and schemas with certain owners or privileges, and reads their newest definitions.
+/// Locks the objects other than relations that have certain owners or privileges, and reads their newest definitions.
 fn lock_definitions(work: &mut DdlTransaction<'_>, is_meant: impl Fn(Oid, &[Grant]) -> bool) -> Result<()> {
-    let catalog = &work.catalog;
+    let catalog = Arc::clone(&work.catalog);
+    for extension in catalog.extensions().filter(|it| is_meant(it.owner, &[])) {
+        work.lock_name(EXTENSION_SPACE, &extension.name)?;
+    }
     let types = catalog.custom_types().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
     let functions = catalog.functions().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
     let schemas = catalog.schemas().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
-    for (oid, _) in types.chain(functions).chain(schemas).filter(|(_, is_meant)| *is_meant) {
+    let databases = catalog.databases().map(|it| (it.oid, is_meant(it.owner, &it.privileges)));
+    let operators = catalog.operators().map(|it| (it.oid, is_meant(it.owner, &[])));
+    let collations = catalog.user_collations().map(|it| (it.oid, is_meant(it.owner, &[])));
+    let searches = catalog.text_search_objects().map(|it| (it.oid, is_meant(it.owner, &[])));
+    let all = types.chain(functions).chain(schemas).chain(databases).chain(operators).chain(collations).chain(searches);
+    for (oid, _) in all.filter(|(_, is_meant)| *is_meant) {
         work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
     }
     work.refresh()
