@@ -143,6 +143,12 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     );
     assert_eq!(run(source, "ALTER ROLE migrator BYPASSRLS; SET ROLE migrator; SELECT count(*) FROM alluvium.ddl"), "0");
     assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("23514"));
+    let generated = "CREATE TABLE doubled (n int, twice int GENERATED ALWAYS AS (2 * n) STORED)";
+    if run(source, "SELECT current_setting('server_version_num')::int >= 180000") == "t" {
+        assert!(error_of(source, generated).contains("0A000"));
+    } else {
+        run(source, &format!("{generated}; UPDATE doubled SET n = 1"));
+    }
     for (statement, reason) in [
         ("DO $$ BEGIN EXECUTE 'CREATE SCHEMA a; CREATE SCHEMA b'; END $$", "text is unknown"),
         (

@@ -222,6 +222,24 @@ BEGIN
     END LOOP;
 END $$;
 
+-- From version 18 on, a published table refuses UPDATE and DELETE if its replica identity has a generated column. So the DDL fails instead.
+CREATE FUNCTION alluvium.require_updatable() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    relation regclass;
+BEGIN
+    WITH RECURSIVE altered (oid) AS (
+        SELECT objid FROM pg_event_trigger_ddl_commands() UNION SELECT inhrelid FROM pg_inherits JOIN altered ON inhparent = oid)
+    SELECT c.oid INTO relation FROM altered JOIN pg_class c USING (oid) JOIN pg_attribute ON attrelid = c.oid
+    WHERE (relkind, relpersistence) = ('r', 'p') AND attgenerated <> '' AND NOT attisdropped AND (relreplident = 'f' OR EXISTS (
+        SELECT FROM pg_index WHERE indrelid = c.oid AND attnum = ANY (indkey[:indnkeyatts - 1])
+            AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END));
+    IF FOUND THEN
+        RAISE feature_not_supported USING MESSAGE = format('table %s could not be updated while it is replicated to Alluvium', relation),
+            DETAIL = 'Its replica identity would contain a generated column.',
+            HINT = 'Give it a primary key of ordinary columns, with REPLICA IDENTITY DEFAULT, in this statement or before it.';
+    END IF;
+END $$;
+
 CREATE FUNCTION alluvium.handle(event text, tag text, stack text, path name[], conforming text) RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET row_security = on AS $$
 DECLARE
@@ -256,6 +274,7 @@ BEGIN
     END IF;
     IF event = 'ddl_command_end' AND tag ~ 'TABLE|SELECT INTO|CREATE SCHEMA' THEN
         PERFORM alluvium.adjust_identities();
+        PERFORM alluvium.require_updatable() WHERE current_setting('server_version_num')::int >= 180000;
     END IF;
 END $$;
 
