@@ -25,11 +25,19 @@ pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
 }
 
 /// Fails unless all roles that can alter the source's tables are trusted. The DDL of another one would stop the way back.
-pub(crate) fn require_trusted_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<()> {
-    let owners = source.names(
+/// The target's roles with CREATEROLE must be named too, since they can make themselves members of a trusted one.
+pub(crate) fn require_trusted_owners(
+    source: &mut Server,
+    target: &mut Server,
+    trusted: &BTreeSet<String>,
+) -> Result<()> {
+    let mut owners = source.names(
         "SELECT rolname FROM pg_roles r, (SELECT DISTINCT relowner FROM pg_class WHERE relpersistence <> 't') o
          WHERE NOT rolsuper AND pg_has_role(r.oid, relowner, 'USAGE')",
     )?;
+    if !owners.is_empty() || !trusted.is_empty() {
+        owners.extend(target.names("SELECT rolname FROM pg_roles WHERE rolcreaterole AND NOT rolsuper")?);
+    }
     let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}")));
     if options.is_empty() {
         return Ok(());

@@ -121,6 +121,11 @@ fn migrations_reach_postgres() {
     run(target.address, "CREATE OR REPLACE FUNCTION alluvium.trusted_roles() RETURNS text[] RETURN ARRAY['migrator']");
     migrate(source.address, target.address, REWRITES);
     assert_eq!(run(target.address, "SELECT rolsuper FROM pg_roles WHERE rolname = 'migrator'"), "f");
+    run(target.address, "CREATE ROLE namesake SUPERUSER");
+    let last = run(target.address, &format!("SELECT pid {worker}"));
+    run(source.address, "CREATE ROLE namesake IN ROLE migrator; SET ROLE namesake; CREATE TABLE usurped ()");
+    wait_for_rows(target.address, &format!("SELECT count(*) {worker} AND pid = {last}"), "0");
+    assert_eq!(run(target.address, "SELECT to_regclass('usurped') IS NULL"), "t");
 }
 
 #[test]
@@ -143,6 +148,8 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
     );
     assert_eq!(run(source, "ALTER ROLE migrator BYPASSRLS; SET ROLE migrator; SELECT count(*) FROM alluvium.ddl"), "0");
     assert!(error_of(source, "SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('postgres')").contains("23514"));
+    let boast = r#"SET ROLE migrator; INSERT INTO alluvium.ddl VALUES ('migrator', '{"superuser": "true"}')"#;
+    assert!(error_of(source, boast).contains("23514"));
     let generated = "CREATE TABLE doubled (n int, twice int GENERATED ALWAYS AS (2 * n) STORED)";
     if run(source, "SELECT current_setting('server_version_num')::int >= 180000") == "t" {
         assert!(error_of(source, generated).contains("0A000"));

@@ -206,7 +206,7 @@ impl Import<'_> {
         let runs_as_owner = self.source.version < 16
             || self.source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?;
         if runs_as_owner && self.state.plan.follows_ddl {
-            ddl::require_trusted_owners(&mut self.source, &self.state.plan.trusted_roles)?;
+            ddl::require_trusted_owners(&mut self.source, &mut self.target, &self.state.plan.trusted_roles)?;
         }
         let context = self.context;
         let mut stream = self.stream(Side::Target);

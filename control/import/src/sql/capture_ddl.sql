@@ -2,9 +2,14 @@
 -- A statement that a subscriber could not repeat is recorded as a comment with the reason, which stops the subscription.
 CREATE SCHEMA alluvium;
 CREATE TABLE alluvium.ddl (role text, settings text, statement text);
+-- Whether the current role is a superuser or can become one. Its name may be that of a superuser at the subscriber alone.
+CREATE FUNCTION alluvium.is_superuser() RETURNS bool STABLE RETURN EXISTS (
+    SELECT FROM pg_roles
+    WHERE rolsuper AND pg_has_role(oid, CASE WHEN current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END));
 -- The triggers run with the rights of each statement's role, which can record statements only in its own name.
 -- A policy would not bind a role with BYPASSRLS.
-ALTER TABLE alluvium.ddl REPLICA IDENTITY FULL, ADD CONSTRAINT own_role CHECK (role IS NOT DISTINCT FROM current_user);
+ALTER TABLE alluvium.ddl REPLICA IDENTITY FULL, ADD CONSTRAINT own_role CHECK (role IS NOT DISTINCT FROM current_user),
+    ADD CONSTRAINT own_rights CHECK (settings::jsonb ->> 'superuser' <> 'true' OR alluvium.is_superuser());
 
 -- Only the log needs the rows. The table stays empty, so every role that runs pg_dump may read it.
 CREATE FUNCTION alluvium.discard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
@@ -123,7 +128,7 @@ $$;
 CREATE FUNCTION alluvium.resend(relation regclass) RETURNS void LANGUAGE plpgsql
 SET DateStyle = ISO SET IntervalStyle = iso_8601 SET extra_float_digits = 3 SET row_security = off AS $$
 DECLARE
-    settings CONSTANT text := '{"search_path": "pg_catalog", "array_nulls": "on"}';
+    settings CONSTANT text := jsonb_build_object('search_path', 'pg_catalog', 'array_nulls', 'on', 'superuser', alluvium.is_superuser()::text);
     max_rows CONSTANT int := 500; max_bytes CONSTANT int := 262144;  -- at which a statement ends
     names text; literals text; tuple text; source refcursor;
     batch text[] := '{}'; bytes int := 0;
@@ -266,6 +271,7 @@ BEGIN
     -- A table must be defined before its rows.
     ELSIF is_start = (tag IN ('CREATE TABLE AS', 'SELECT INTO')) THEN
         SELECT jsonb_object_agg(name, current_setting(name)) || jsonb_build_object('standard_conforming_strings', conforming,
+            'superuser', alluvium.is_superuser()::text,
             'transaction_time', ((extract(epoch FROM now()) - 946684800) * 1000000)::bigint::text,
             'search_path', array_to_string(ARRAY(SELECT quote_ident(part) FROM unnest(path) part WHERE part !~ '^pg_temp'), ', '))
         INTO settings FROM unnest(ARRAY['DateStyle', 'IntervalStyle', 'TimeZone', 'array_nulls', 'bytea_output',

@@ -30,13 +30,20 @@ BEGIN
             DETAIL = 'Its DDL could run code as the owner of the subscription.',
             HINT = 'Add the role to the result of alluvium.trusted_roles(), or skip the transaction.';
     END IF;
+    -- A role with CREATEROLE at the publisher can take any name but that of a superuser there.
+    IF NEW.settings::json ->> 'superuser' IS DISTINCT FROM 'true' AND NEW.role <> ALL (alluvium.trusted_roles())
+        AND EXISTS (SELECT FROM pg_roles WHERE (rolsuper OR rolname ~ '^pg_.*_server_') AND pg_has_role(NEW.role::name, oid, 'MEMBER'))
+    THEN
+        RAISE insufficient_privilege USING MESSAGE = format('role "%s" has the rights of a superuser only at the subscriber', NEW.role),
+            HINT = 'Add the role to the result of alluvium.trusted_roles(), or skip the transaction.';
+    END IF;
     -- A foreign key forbids TRUNCATE, but is not checked for a subscription's DELETE. The table's rows follow.
     statement := regexp_replace(statement, '^TRUNCATE ONLY ', 'SET LOCAL row_security = off; DELETE FROM ONLY ');
     -- Unlike SET ROLE, a security-definer function keeps the statement from resetting the role.
     CREATE FUNCTION alluvium.run(settings json, statement text) RETURNS void LANGUAGE plpgsql
     SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET check_function_bodies = off AS $run$
     BEGIN
-        PERFORM set_config(key, value, true) FROM json_each_text(settings);
+        PERFORM set_config(key, value, true) FROM json_each_text(settings) WHERE key <> 'superuser';
         EXECUTE statement;
     END $run$;
     -- Code of another role, which the statement may reach, must not call it.

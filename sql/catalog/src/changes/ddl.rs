@@ -6,13 +6,15 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::{DataType, Datum, Row};
 
-use crate::{Catalog, Table};
+use crate::{Catalog, Oid, Table};
 
 /// A row of `alluvium.ddl`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DdlRow {
     /// The `current_user` of the statement.
     pub role: String,
+    /// Whether that role is a superuser at the publisher, or can become one. It is sent as `superuser` among the settings.
+    pub is_superuser: bool,
     /// Values of [`DdlRow::SETTINGS`]. The column holds them as a JSON object.
     pub settings: BTreeMap<String, String>,
     pub statement: String,
@@ -43,7 +45,9 @@ impl DdlRow {
 
     /// The values of its columns.
     pub fn encode(&self) -> Row {
-        let settings = serde_json::json!(self.settings).to_string();
+        let mut settings = self.settings.clone();
+        settings.insert("superuser".to_owned(), self.is_superuser.to_string());
+        let settings = serde_json::json!(settings).to_string();
         [&self.role, &settings, &self.statement].into_iter().map(Datum::text).collect()
     }
 
@@ -61,14 +65,20 @@ impl DdlRow {
             .remove("transaction_time")
             .map(|text| text.parse::<i64>().ok().filter(|time| (0..MAX_TIME_US).contains(time)).ok_or_else(invalid))
             .transpose()?;
+        let is_superuser = settings.remove("superuser").is_some_and(|text| text == "true");
         if !settings.keys().all(|name| Self::SETTINGS.contains(&name.as_str())) {
             return Err(invalid());
         }
-        Ok(Self { role: role.to_owned(), settings, statement: statement.to_owned(), transaction_time_us })
+        Ok(Self { role: role.to_owned(), is_superuser, settings, statement: statement.to_owned(), transaction_time_us })
     }
 }
 
 impl Catalog {
+    /// Whether a role is a superuser or a member of one.
+    pub fn can_become_superuser(&self, role: Oid) -> bool {
+        self.roles().any(|other| other.superuser && self.is_member(role, other.oid))
+    }
+
     /// Whether a publication of the database has the option `ddl`.
     pub fn publishes_ddl(&self) -> bool {
         self.publications().any(|publication| publication.ddl)

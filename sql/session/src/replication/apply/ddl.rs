@@ -26,7 +26,7 @@ impl Applier {
     pub(super) fn execute(&mut self, row: &DdlRow, commit: Lsn) -> Result<()> {
         let runner = self.worker.runner()?;
         let before = runner.context.catalog()?;
-        let role = permitted_role(&self.worker.subscription, &row.role, &before)?;
+        let role = permitted_role(&self.worker.subscription, row, &before)?;
         run(&runner, role, row).map_err(|error| {
             let shown = &row.statement[..row.statement.floor_char_boundary(SHOWN_BYTES)];
             let detail = error.fields().detail.as_ref().map(|detail| format!("{detail}\n")).unwrap_or_default();
@@ -64,7 +64,8 @@ fn has_same_rows(old: &Table, new: &Table) -> bool {
         && old.truncations == new.truncations
 }
 
-fn permitted_role(subscription: &Subscription, name: &str, catalog: &Catalog) -> Result<Oid> {
+fn permitted_role(subscription: &Subscription, row: &DdlRow, catalog: &Catalog) -> Result<Oid> {
+    let name = row.role.as_str();
     let refused = |message: String| {
         SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
             .with_detail("The subscription's option ddl_role must name the role of the statement, or a member of it.")
@@ -74,6 +75,12 @@ fn permitted_role(subscription: &Subscription, name: &str, catalog: &Catalog) ->
     };
     let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
     let role = catalog.role_by_name(name).ok_or_else(missing)?.oid;
+    // A role with CREATEROLE at the publisher can take any name that is free there.
+    if catalog.is_superuser(limit) && !row.is_superuser && catalog.can_become_superuser(role) {
+        let message = format!("role \"{name}\" has the rights of a superuser only at the subscriber");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            .with_hint("Take these rights from the role, or skip the transaction."));
+    }
     if catalog.is_superuser(limit) || (catalog.is_member(limit, role) && !catalog.is_superuser(role)) {
         return Ok(role);
     }

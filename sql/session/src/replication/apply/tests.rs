@@ -201,3 +201,18 @@ fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
         assert_eq!(failure.as_ref().map(|failure| failure.error.code()), expected, "{} {}", row[0], row[2]);
     }
 }
+
+#[test]
+fn a_name_alone_does_not_give_the_rights_of_a_superuser() {
+    const SETUP: &str =
+        "CREATE ROLE boss SUPERUSER; CREATE ROLE deputy IN ROLE boss; ALTER SUBSCRIPTION s SET (ddl_role = boss);
+        GRANT CREATE ON SCHEMA public TO deputy";
+    for role in ["boss", "deputy"] {
+        for (settings, expected) in [(r#"{"superuser": "true"}"#, None), (r#"{"superuser": "false"}"#, Some("42501"))] {
+            let mut world = World::after(SETUP);
+            world.send(&[begin(30)]).unwrap();
+            let failure = world.send(&ddl([role, settings, "CREATE TABLE public.n ()"])).err();
+            assert_eq!(failure.as_ref().map(|failure| failure.error.code()), expected, "{role} {settings}");
+        }
+    }
+}
