@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::dump::{self, Definition};
 use crate::server::Server;
 use crate::state::State;
-use crate::{Address, Context, Finding, Level, schema};
+use crate::{Address, Context, Finding, Level, failure, schema};
 
 const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO' || word END, ' ')
     FROM (VALUES (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'),
@@ -144,6 +144,14 @@ pub(crate) fn synchronize(
     if changed.is_empty() {
         return Ok(());
     }
+    // The check has warned of the first ones.
+    if !old.is_empty() {
+        for label in changed.iter().filter(|label| label.starts_with("MEMBERSHIP ") && !old.contains_key(*label)) {
+            if let [member, role] = &records[label].roles[..] {
+                require_no_promotion(source, target, member, role)?;
+            }
+        }
+    }
     // After a kill, the roles that this transaction creates must not be taken for the target's own.
     for label in &changed {
         state.plan.globals.entry(label.clone()).or_insert_with(|| records[label].clone()).hash.clear();
@@ -160,6 +168,22 @@ pub(crate) fn synchronize(
     }
     state.plan.globals = records;
     state.enter(state.step)
+}
+
+/// Fails if a new membership gives a superuser's rights only at the target. A role with CREATEROLE can take any free name at the source.
+fn require_no_promotion(source: &mut Server, target: &mut Server, member: &str, role: &str) -> Result<()> {
+    let is_superuser = |server: &mut Server, name: &str| {
+        server.exists(&format!(
+            "SELECT 1 FROM pg_roles r, pg_roles s WHERE r.rolname = {} AND s.rolsuper AND pg_has_role(r.oid, s.oid, 'MEMBER')",
+            escape_literal(name)
+        ))
+    };
+    if is_superuser(target, role)? && !is_superuser(source, member)? && !is_superuser(target, member)? {
+        return Err(failure(format!(
+            "{member} has joined {role}, which is a superuser only at the target; revoke this at the source, or grant it at the target"
+        )));
+    }
+    Ok(())
 }
 
 /// Replaces the `old` definitions with the labels `changed`, in one transaction. One whose successor is refused stays.

@@ -17,6 +17,10 @@ fn the_cutover_has_the_latest_roles() {
          ALTER ROLE shop NOBYPASSRLS PASSWORD 'z'; ALTER ROLE shop RESET synchronous_commit;
          REVOKE CREATE ON DATABASE postgres FROM readers",
     );
+    import.at_target("CREATE ROLE namesake SUPERUSER");
+    run(import.source, "CREATE ROLE namesake ROLE shop");
+    import.fails(&["cutover"], &["shop has joined namesake"]);
+    run(import.source, "DROP ROLE namesake");
     import.ctl(&["cutover"]);
     let roles = "SELECT rolname, a.rolpassword, a.rolbypassrls, rolconfig, pg_has_role(rolname, 'readers', 'MEMBER'),
                      has_database_privilege(rolname, current_database(), 'CREATE')
