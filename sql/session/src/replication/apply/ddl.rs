@@ -8,7 +8,7 @@ use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{Catalog, Oid, Subscription, Table};
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
-use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, Statement};
+use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, QualifiedName, Statement, Truncate};
 use alluvium_types::Row;
 
 use super::{Applier, violation};
@@ -89,17 +89,21 @@ fn permitted_role(subscription: &Subscription, row: &DdlRow, catalog: &Catalog) 
 
 fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     let parsed = alluvium_syntax::parse(&row.statement)?;
+    let unexpected = || violation("expected one DDL statement of a kind that is published");
     let mut statement = match &parsed[..] {
         [ParsedStatement { ast: Statement::Ddl(ddl), .. }] if alluvium_ddl::is_replicable(ddl) => Ddl::clone(ddl),
         // The table's rows follow, so foreign keys are not checked.
-        [truncate @ ParsedStatement { ast: Statement::Ddl(ddl), .. }] if matches!(**ddl, Ddl::Truncate(_)) => {
+        [truncate @ ParsedStatement { ast: Statement::Ddl(ddl), .. }] => {
+            let Ddl::Truncate(Truncate { tables, cascade: false, .. }) = &**ddl else { return Err(unexpected()) };
+            tables.iter().try_for_each(|table| require_owner(runner, role, &table.name))?;
             return runner.context.restricted(role, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
                 runner.run_command(truncate).map(drop)
             });
         }
         // PostgreSQL's event trigger sends the rows of a rewritten table in this form.
-        [ParsedStatement { ast: Statement::Dml(Dml::Insert(_)), .. }] => {
+        [ParsedStatement { ast: Statement::Dml(Dml::Insert(insert)), .. }] if insert.with.is_none() => {
+            require_owner(runner, role, &insert.target.relation.name)?;
             return as_at_source(runner, role, row, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
                 let (prepared, values) = (runner.prepare_private(&row.statement, &[])?, Row::new());
@@ -109,7 +113,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
         }
         // Where PostgreSQL's event trigger cannot tell the statement, it sends the reason as a comment.
         [] => return Err(SqlError::unsupported("a schema change that the publisher could not capture")),
-        _ => return Err(violation("expected one DDL statement of a kind that is published")),
+        _ => return Err(unexpected()),
     };
     statement.remove_concurrently();
     // The rows of a table follow in the stream.
@@ -117,6 +121,17 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
         create.with_data &= create.materialized;
     }
     as_at_source(runner, role, row, || runner.execute_ddl(&statement, &row.statement, None).map(drop))
+}
+
+/// 42501 unless a role could have rewritten a table. Every role of PostgreSQL can send statements, and these pass triggers and foreign keys.
+fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<()> {
+    let catalog = runner.context.catalog()?;
+    let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.dotted()));
+    let found = catalog.relation(name.schema(), &name.name, &[]).ok_or_else(missing)?;
+    if catalog.table(found.oid()).is_some_and(|table| catalog.acts_as(role, table.owner)) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", name.name)))
 }
 
 /// Runs `work` with the role, the settings and the time of a statement.

@@ -173,7 +173,7 @@ fn ddl(row: [&str; 3]) -> [Message<'_>; 2] {
 
 #[test]
 fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
-    const SETUP: &str = "CREATE ROLE app; CREATE ROLE stranger; CREATE ROLE boss SUPERUSER; GRANT boss TO app;
+    const SETUP: &str = "CREATE ROLE app; CREATE ROLE stranger; CREATE ROLE boss SUPERUSER; GRANT boss TO app; GRANT ALL ON other TO app;
         GRANT CREATE ON SCHEMA public TO app, stranger; ALTER TABLE t OWNER TO app; ALTER SUBSCRIPTION s SET (ddl_role = app)";
     let (create, long) = ("CREATE TABLE public.n ()", format!("{{{}}}", " ".repeat(1 << 20)));
     let escape = "CREATE MATERIALIZED VIEW public.v AS SELECT set_config('role', 'boss', false)";
@@ -187,6 +187,7 @@ fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
         (["app", "{}", "TRUNCATE ONLY public.other"], 30, Some("42501")),
         (["app", "{}", "TRUNCATE ONLY public.t"], 19, Some("55000")),
         (["app", "{}", "INSERT INTO public.other DEFAULT VALUES"], 30, Some("42501")),
+        (["app", "{}", "WITH d AS (DELETE FROM public.other) INSERT INTO public.t VALUES (1)"], 30, Some("08P01")),
         (["app", "{}", escape], 30, Some("42501")),
         (["app", "{}", "ALTER ROLE app PASSWORD 'known'"], 30, Some("08P01")),
         (["app", "{}", "CREATE TABLE public.n (); COMMIT"], 30, Some("08P01")),
