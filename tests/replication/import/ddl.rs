@@ -25,9 +25,9 @@ fn schema_changes_follow_the_writes_there_and_back() {
     run(moving.source, "ALTER TABLE keyed ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
     moving.ctl(&["verify"]);
     run(moving.source, "INSERT INTO recent VALUES (-1)");
-    moving.at_target("CREATE ROLE clerk CREATEROLE");
+    run(moving.target, "CREATE ROLE clerk CREATEROLE");
     moving.fails(&CUTOVER, &["--trust-role shop", "--trust-role clerk"]);
-    moving.at_target("DROP ROLE clerk");
+    run(moving.target, "DROP ROLE clerk");
     moving.ctl(&[CUTOVER, ["--trust-role", "shop"]].concat());
     moving.at_target("SET ROLE shop; CREATE SCHEMA brief; DROP SCHEMA brief");
     moving.at_target(

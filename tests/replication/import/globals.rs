@@ -1,6 +1,6 @@
 //! Definitions that neither a dump nor the stream carries.
 
-use super::{CUTOVER, Move, START};
+use super::{BYPASS, CUTOVER, Move, START};
 use crate::replication::{run, wait_for_rows};
 
 #[test]
@@ -17,7 +17,7 @@ fn the_cutover_has_the_latest_roles() {
          ALTER ROLE shop NOBYPASSRLS PASSWORD 'z'; ALTER ROLE shop RESET synchronous_commit;
          REVOKE CREATE ON DATABASE postgres FROM readers",
     );
-    import.at_target("CREATE ROLE namesake SUPERUSER");
+    import.at_target(&format!("{BYPASS} CREATE ROLE namesake SUPERUSER"));
     run(import.source, "CREATE ROLE namesake ROLE shop");
     import.fails(&["cutover"], &["shop has joined namesake"]);
     run(import.source, "DROP ROLE namesake");
