@@ -82,7 +82,7 @@ enum ImportCommand {
         /// Keywords in which the source's connection to Alluvium differs from --to, such as "host=10.0.0.9 port=5432".
         #[arg(long, requires = "keep_source_current")]
         target_route: Option<String>,
-        /// Role whose schema changes the source executes, even if they can run code as a superuser there. It can be repeated.
+        /// Role whose tables and schema changes the source follows, even if they can run code as a superuser there. It can be repeated.
         #[arg(long, requires = "keep_source_current")]
         trust_role: Vec<String>,
         #[command(flatten)]

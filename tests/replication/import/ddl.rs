@@ -26,9 +26,9 @@ fn schema_changes_follow_the_writes_there_and_back() {
     moving.ctl(&["verify"]);
     run(moving.source, "INSERT INTO recent VALUES (-1)");
     run(moving.target, "CREATE ROLE clerk CREATEROLE");
-    moving.fails(&CUTOVER, &["--trust-role shop", "--trust-role clerk"]);
+    moving.fails(&CUTOVER[..2], &["--trust-role shop", "--trust-role clerk"]);
     run(moving.target, "DROP ROLE clerk");
-    moving.ctl(&[CUTOVER, ["--trust-role", "shop"]].concat());
+    moving.ctl(&CUTOVER);
     moving.at_target("SET ROLE shop; CREATE SCHEMA brief; DROP SCHEMA brief");
     moving.at_target(
         "ALTER TABLE there ADD b text; INSERT INTO there (b) VALUES ('new'); CREATE TABLE back AS TABLE there",

@@ -16,7 +16,7 @@ use crate::harness::tools::succeeded;
 use crate::harness::{PASSWORD, Program, binary};
 
 const START: [&str; 2] = ["--unkeyed", "full"];
-const CUTOVER: [&str; 2] = ["cutover", "--keep-source-current"];
+const CUTOVER: [&str; 4] = ["cutover", "--keep-source-current", "--trust-role", "shop"];
 /// The beginning of a session that changes a read-only side.
 const BYPASS: &str = "SET default_transaction_read_only = off; SET alluvium_import.bypass = on;";
 

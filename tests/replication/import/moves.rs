@@ -168,7 +168,10 @@ fn the_owner_of_an_unstreamed_table_gains_no_rights_on_either_side() {
     );
     let query =
         "SELECT length(data), to_regrole('intruder'), relforcerowsecurity FROM bait, pg_class WHERE relname = 'bait'";
+    // The owner of the streamed tables does gain them: with forced policies, in every version.
+    assert!(import.ctl(&["--check", "--unkeyed", "full"]).contains("with --trust-role shop"));
     import.ctl(&START);
+    import.fails(&CUTOVER[..2], &["with --trust-role shop"]);
     import.ctl(&CUTOVER);
     assert_eq!(import.at_target(query), "1||t");
     import.ctl(&["rollback"]);

@@ -4,6 +4,7 @@ use alluvium_base::error::Result;
 use postgres_protocol::escape::escape_literal;
 use serde::Serialize;
 
+use super::switch::{applies_as_importer, risk_of_owners};
 use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
 use crate::layout::{SourceTable, with_relations};
 use crate::server::{Server, Side};
@@ -95,6 +96,10 @@ impl<'a> Check<'a> {
         check.tables()?;
         if options.follows_ddl {
             check.following_ddl()?;
+        } else if applies_as_importer(&mut check.source)?
+            && let Some(risk) = risk_of_owners(&mut check.source, &check.plan.trusted_roles)?
+        {
+            check.add(Level::Warning, "--keep-source-current", &risk);
         }
         check.findings.sort_by_key(|finding| finding.level);
         Ok(check)
@@ -234,7 +239,7 @@ impl<'a> Check<'a> {
             let text = "would publish alluvium.ddl of --follow-ddl, which stops a subscriber that lacks this table";
             self.add(Level::Warning, &format!("publication {name}"), text);
         }
-        if self.source.version < 16 {
+        if applies_as_importer(&mut self.source)? {
             let text =
                 "needs `cutover --trust-role` for the way back, where DDL can run code as a superuser at the source";
             self.add(Level::Warning, "--follow-ddl", text);

@@ -18,7 +18,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::password::scram_sha_256;
 
 use super::{Import, LARGE_OBJECTS};
-use crate::layout::Layout;
+use crate::layout::{Layout, with_relations};
 use crate::server::{Server, Side};
 use crate::state::Registry;
 use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, stream, transfer};
@@ -38,7 +38,7 @@ pub struct SwitchOptions {
 /// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
 ///
 /// With `way_back`, the source then follows the target. It has the `key=value` pairs in which the source's connection to the target
-/// differs from the command's. The source executes the DDL of `trusted_roles` even if it can give them a superuser's rights.
+/// differs from the command's. The source applies the rows and DDL of `trusted_roles` even if this can give them a superuser's rights.
 pub fn cut_over(
     context: &Context,
     options: &SwitchOptions,
@@ -46,9 +46,6 @@ pub fn cut_over(
     trusted_roles: &[String],
 ) -> Result<Option<Duration>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CuttingOver, Step::CutOver], |state| {
-        if !trusted_roles.is_empty() && !state.plan.follows_ddl {
-            return Err(failure("--trust-role needs an import with --follow-ddl"));
-        }
         if state.step == Step::Following || !trusted_roles.is_empty() {
             state.plan.trusted_roles = trusted_roles.iter().cloned().collect();
         }
@@ -82,6 +79,24 @@ fn steps(old: Side) -> [Step; 3] {
         Side::Source => [Step::Following, Step::CuttingOver, Step::CutOver],
         Side::Target => [Step::CutOver, Step::RollingBack, Step::RolledBack],
     }
+}
+
+/// Whether the source applies the way back as the owner of the subscription. From version 16 on, rows are applied as the owner of their
+/// table, which fails if policies apply to that role.
+pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
+    Ok(source.version < 16 || source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?)
+}
+
+/// A message that names the owners of logged tables that are not `trusted`, and would gain the rights of the importing role.
+pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
+    let membership = if source.version < 16 { "MEMBER" } else { "SET" };
+    let owners = source.names(&with_relations(&format!(
+        "SELECT DISTINCT pg_get_userbyid(relowner) FROM relations
+         WHERE relkind <> 'S' AND relpersistence = 'p' AND NOT pg_has_role(relowner, current_user, '{membership}')"
+    )))?;
+    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
+    let risk = "the owners of tables can run code as the importing role at the source";
+    Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
 }
 
 /// The relations of the old side before the pause.
@@ -202,11 +217,11 @@ impl Import<'_> {
 
     /// Creates the way back, disabled and without its slot. The source gets a role of its own, and never the superuser's password.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
-        // From version 16 on, rows are applied as the owner of their table, which fails if policies apply to that role.
-        let runs_as_owner = self.source.version < 16
-            || self.source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?;
+        let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
             ddl::require_trusted_owners(&mut self.source, &mut self.target, &self.state.plan.trusted_roles)?;
+        } else if runs_as_owner && let Some(risk) = risk_of_owners(&mut self.source, &self.state.plan.trusted_roles)? {
+            return Err(failure(format!("on the way back, {risk}")));
         }
         let context = self.context;
         let mut stream = self.stream(Side::Target);
