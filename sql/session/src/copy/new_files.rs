@@ -75,10 +75,16 @@ fn require_new(Runner { context, transaction }: &Runner, table: &Table) -> Resul
             .with_detail("If it is a copy of another table, files would be loaded a second time.")
             .with_hint("Call alluvium_skip_files() with the files that have been loaded, or with an empty array.")
     };
-    if table.options.iter().any(|option| option == LEDGER_MARK) {
+    let catalog = context.catalog()?;
+    // Partitions bear the mark of a partitioned table.
+    let has_lost_ledger = |part: &Table| {
+        part.options.iter().any(|option| option == LEDGER_MARK)
+            && part.ledger.is_none()
+            && !catalog.ancestors(part.oid).iter().any(|above| above.is_partitioned() && above.ledger.is_some())
+    };
+    if has_lost_ledger(table) || catalog.descendants(table.oid).into_iter().map(Arc::as_ref).any(has_lost_ledger) {
         return Err(refusal("was restored without its ledger of files"));
     }
-    let catalog = context.catalog()?;
     for oid in catalog.descendants(table.oid).into_iter().map(|part| part.oid).chain([table.oid]) {
         transaction.lock_table(context.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
         let Some(tree) = context.catalog()?.table(oid).map(|part| part.tree) else { continue };

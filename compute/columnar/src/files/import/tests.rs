@@ -374,6 +374,17 @@ fn a_restored_staging_table_does_not_load_its_files_again() {
 }
 
 #[test]
+fn a_restored_partitioned_staging_table_does_not_load_its_files_again() {
+    let create = "CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE part PARTITION OF t DEFAULT";
+    let mut bed = Bed::new(create);
+    bed.put("in/a", "1\n");
+    bed.run(LOAD);
+    let options = bed.run("SELECT array_to_string(reloptions, ',') FROM pg_class WHERE relname = 'part'").concat();
+    bed.run(&format!("DROP TABLE t; {create} WITH ({options})"));
+    assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "55000");
+}
+
+#[test]
 fn the_reason_of_a_failure_is_cut() {
     let mut bed = Bed::new("CREATE TABLE t (n int)");
     bed.put("in/a", "€".repeat(5000));
