@@ -18,7 +18,10 @@ fn check_options(command: &Command, path: &str, is_offline: bool) {
     let has = |name| command.get_arguments().any(|arg| arg.get_long() == Some(name));
     assert!(has("json"), "{path} has no --json");
     assert_eq!(has("api"), !is_offline, "--api of {path}");
-    let required = command.get_arguments().find(|arg| arg.is_required_set() && !arg.is_positional());
+    // The credentials of a new store are its definition, and no way to reach the cluster.
+    let mut options =
+        command.get_arguments().filter(|arg| (path, arg.get_long()) != ("store add", Some("credentials")));
+    let required = options.find(|arg| arg.is_required_set() && !arg.is_positional());
     assert!(is_offline || required.is_none(), "{path} needs more than --api: {required:?}");
     subcommands(command).for_each(|inner| check_options(inner, &format!("{path} {}", inner.get_name()), is_offline));
 }
