@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::Lsn;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
 use super::pool::{Frame, frames_of};
@@ -26,6 +26,9 @@ const WRITER_PAUSE: Duration = Duration::from_millis(100);
 const OLD_VERSIONS_SHARE: u32 = 4;
 /// A fetched page is spared until this part (1/n) of the frames has been fetched or evicted.
 const SPARED_SHARE: u32 = 2;
+/// The newest pages of the change feed may take this part of the memory (1/n), and at most 64 MiB.
+const FEED_SHARE: u32 = 8;
+const MAX_FEED_PAGES: u32 = 8192;
 /// Frames evicted at a time.
 const EVICT_BATCH: usize = 64;
 /// Frames by which the limit falls at a time.
@@ -130,6 +133,7 @@ impl PageCache {
 
     pub(super) fn upkeep_once(&self, collector: &mut Collector) {
         self.collect(collector);
+        self.evict_old_feed();
         self.pool.prefault_ahead();
         let wanted = self.free_target();
         let mut rounds = 0;
@@ -187,6 +191,61 @@ impl PageCache {
         self.retire(unlinked);
     }
 
+    /// Notes a new page of the change feed, which is evicted when enough others have followed it.
+    pub(crate) fn note_feed_page(&self, tree: TreeId, page: PageNo) {
+        let limit = self.pool.limit() as usize;
+        let mut pages = self.feed_pages.lock();
+        if pages.len() >= limit {
+            // The oldest page is left to the clock.
+            pages.pop_front();
+        }
+        pages.push_back((tree, page));
+    }
+
+    /// Evicts all but the newest pages of the change feed. The lower tiers do not get them, since a cursor that is behind reads
+    /// from the page servers.
+    fn evict_old_feed(&self) {
+        let kept = (self.pool.limit() / FEED_SHARE).min(MAX_FEED_PAGES) as usize;
+        let old: Vec<(TreeId, PageNo)> = {
+            let mut pages = self.feed_pages.lock();
+            let excess = pages.len().saturating_sub(kept).min(MAX_FEED_PAGES as usize);
+            pages.drain(..excess).collect()
+        };
+        let mut chosen = Vec::new();
+        for (tree, page) in old.into_iter().rev() {
+            let guard = reclamation::pin();
+            let Some(frame) = self.current(page, &guard) else { continue };
+            let header = self.pool.header(frame);
+            let lsn = header.lsn();
+            if lsn > self.positions.durable() || header.is_pinned() {
+                self.feed_pages.lock().push_front((tree, page));
+                continue;
+            }
+            // SAFETY: a durable version never changes, and the guard protects the frame.
+            let content = unsafe { self.pool.page(frame) };
+            // The number of a trimmed page may belong to another tree by now.
+            if content.tree() == tree {
+                chosen.push((page, frame, lsn));
+            }
+        }
+        for batch in chosen.chunks(EVICT_BATCH) {
+            let evicted = self.unlink_chosen(batch);
+            self.counters.evictions.fetch_add(evicted.len() as u64, Ordering::Relaxed);
+            self.retire(evicted);
+        }
+    }
+
+    /// Unlinks versions that may be current, and returns the frames of those that were still there.
+    fn unlink_chosen(&self, chosen: &[(PageNo, Frame, Lsn)]) -> Vec<Frame> {
+        // Commits wait for this: it is kept to the unlinking.
+        let _residency = self.residency.lock();
+        chosen
+            .iter()
+            .filter(|(page, frame, lsn)| self.unlink(*page, *frame, *lsn))
+            .map(|(_, frame, _)| *frame)
+            .collect()
+    }
+
     /// Keeps a page of a batch, or a fetched one, from eviction for a while. When all pages have been used, the clock's hand clears every mark in one
     /// round and then takes the next frames, which may hold a batch that has not been read yet. `fetched`: the pages that this adds to the cache.
     pub(super) fn spare(&self, frame: Frame, fetched: u64) {
@@ -232,12 +291,7 @@ impl PageCache {
                 break;
             }
         }
-        let evicted: Vec<Frame> = {
-            // Commits wait for this: it is kept to the unlinking.
-            let _residency = self.residency.lock();
-            chosen.retain(|(page, frame, lsn)| self.unlink(*page, *frame, *lsn));
-            chosen.into_iter().map(|(_, frame, _)| frame).collect()
-        };
+        let evicted = self.unlink_chosen(&chosen);
         if self.lower.takes_pages() {
             // A version that was still current when it was unlinked was so at `durable`, which was read before.
             for frame in evicted.iter().filter(|frame| self.pool.header(**frame).is_current()) {

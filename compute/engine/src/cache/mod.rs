@@ -38,6 +38,7 @@ mod uncached;
 mod warm_up;
 mod working_set;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
@@ -83,6 +84,8 @@ pub(crate) struct PageCache {
     working_set: WorkingSet,
     /// Versions that got a successor and have not been looked at by the collector.
     replaced: Mutex<Vec<Replaced>>,
+    /// The new pages of the change feed, oldest first. No other lock is taken under this one.
+    feed_pages: Mutex<VecDeque<(TreeId, PageNo)>>,
     /// Held while current versions are evicted, and by a batch from its preparation to its stamping: what was
     /// found in memory when a batch was prepared must still be there when it is applied.
     residency: Mutex<()>,
@@ -163,6 +166,7 @@ impl PageCache {
             flights: Flights::default(),
             working_set: WorkingSet::new(),
             replaced: Mutex::new(Vec::new()),
+            feed_pages: Mutex::new(VecDeque::new()),
             residency: Mutex::new(()),
             hand: AtomicU32::new(0),
             turnover: AtomicU64::new(0),

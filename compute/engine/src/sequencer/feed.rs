@@ -96,6 +96,7 @@ impl Sequencer {
         let prepared = btree::prepare(writer, open.tree, rows.clone()).map_err(refused)?;
         writer.feed_pages = prepared.new_pages_bound() + prepared.changed_pages_bound();
         change(writer)?;
+        writer.segment = Some(open.tree);
         btree::apply_sorted(writer, &prepared, rows)?;
         *end_lsn = header.commit.end_lsn();
         writer.pad(end_lsn.since(header.commit.start_lsn) as usize);

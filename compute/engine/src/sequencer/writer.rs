@@ -2,11 +2,11 @@
 //! the holder of the sequencer reads them.
 
 use alluvium_base::error::SqlError;
-use alluvium_storage::PageNo;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::{PageReader, PageWriter, TreeError};
-use alluvium_storage::page::Page;
+use alluvium_storage::page::{Page, meta};
 use alluvium_storage::record::RedoOp;
+use alluvium_storage::{PageNo, TreeId};
 
 use super::SequencerError;
 use crate::cache::reclamation::Guard;
@@ -25,6 +25,8 @@ pub(super) struct BatchWriter<'a> {
     guard: &'a Guard,
     /// The pages that the change feed may need after the commit's own writes.
     pub(super) feed_pages: usize,
+    /// The segment of the change feed that the rest of the batch writes to.
+    pub(super) segment: Option<TreeId>,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -37,7 +39,7 @@ impl<'a> BatchWriter<'a> {
         copies: &'a mut [CopiedPage],
         guard: &'a Guard,
     ) -> Self {
-        Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0 }
+        Self { cache, encoder, changes, freed, applying, copies, guard, feed_pages: 0, segment: None }
     }
 
     /// See [`BatchEncoder::reserve`].
@@ -69,6 +71,14 @@ impl PageWriter for BatchWriter<'_> {
         // SAFETY: the maker holds the sequencer; pages are changed by `apply` only, which borrows the
         // writer exclusively and keeps no reference.
         unsafe { self.cache.newest_page(page, self.guard) }
+    }
+
+    fn allocate(&mut self) -> Result<PageNo, SequencerError> {
+        let page = meta::allocate(self)?;
+        if let Some(tree) = self.segment {
+            self.cache.note_feed_page(tree, page);
+        }
+        Ok(page)
     }
 
     fn apply(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), SequencerError> {

@@ -55,6 +55,9 @@ impl EngineTransaction {
         let mut sink = PageSink::new(self.engine.clone(), self.shared.interrupt.clone());
         let loaded = queue.load_body(own.tree, &mut sink);
         let outcome = loaded.and_then(|loaded| sequencer.attach_loaded(own.tree, &loaded, sink.last_run()));
+        for page in sink.numbers(0, sink.allocated()).into_iter().chain([own.tree.0]) {
+            self.engine.cache.note_feed_page(own.tree, page);
+        }
         own.runs.extend(sink.runs());
         if let Some((run, used)) = sink.last_run().filter(|_| outcome.is_ok()) {
             own.shorten_run(run, used);

@@ -15,6 +15,7 @@ use futures::FutureExt;
 
 use super::World;
 use super::check::problems;
+use crate::cache::reclamation;
 use crate::feed::format::{Header, INLINE_BYTES, INLINE_DESCRIPTIONS};
 use crate::transaction::overlay::change_queue::{MAX_CHANGES, MAX_DESCRIPTION_BYTES};
 
@@ -181,6 +182,27 @@ fn trimming_drops_whole_segments_and_frees_their_pages() {
     assert_eq!((feed.trim(last).unwrap(), world.compute.positions().0), (end, last), "a small segment stays");
     assert_eq!(read(&*feed, end)[0].1, changes(1, 1, 1));
     assert_eq!(problems(&world.compute, &[], true), []);
+}
+
+#[test]
+fn only_the_end_of_the_feed_stays_in_the_cache() {
+    // About 400 pages, in segments and in bodies. The cache keeps 128 of them.
+    for (commits, count) in [(60, 50), (10, 300)] {
+        let (world, case) = (World::spilling(1024, 1 << 20), changes(count, 1000, 1));
+        for _ in 0..commits {
+            commit(&world, &case);
+        }
+        let cached = || 1024 - world.compute.engine().cache.free_pages();
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while cached() > 200 {
+            assert!(Instant::now() < deadline, "{} pages are cached", cached());
+            reclamation::pin().flush();
+            std::thread::yield_now();
+        }
+        assert!(cached() > 100, "the end of the feed was evicted");
+        let found = read(&*feed(&world), Lsn::ZERO);
+        assert!(found.len() == commits && found.iter().all(|(_, changes)| *changes == case));
+    }
 }
 
 #[test]
