@@ -256,7 +256,8 @@ async fn backups_are_incremental_verified_and_restored() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| directory.path().join(name);
     let (backups, copy) = (url(&path("backups")), url(&path("copy")));
-    let options = ["--backup-to", &backups, "--archive-within", "1s"];
+    // An automatic ANALYZE between the two backups would add its statistics to the second.
+    let options = ["--backup-to", &backups, "--archive-within", "1s", "--autovacuum", "off"];
     let program = Program::start_with(&path("dev"), &options);
     query(program.address, "CREATE TABLE written AS SELECT key, md5(key::text) FROM generate_series(1, 3000) key");
     // So that there are layers.
