@@ -142,6 +142,8 @@ async fn page_servers_refuse_an_older_copy_that_has_overtaken_them() {
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     let end =
         async |cluster: &Cluster<'_>| cluster.log.client().status(BranchId(1)).await.expect("answered").durable_lsn;
+    // Only the commits below may move the end of the log.
+    cluster.compute_options.extend(["--autovacuum", "off"].map(String::from));
     cluster.start_pages("one");
     let paused = cluster.another_compute("127.0.0.1:0", "paused");
     query(paused.address("psql"), "CREATE TABLE t (n int)");
