@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_types::DataType;
-use alluvium_types::functions::extensions::extension_of_function;
+use alluvium_types::functions::extensions::{
+    AvailableExtension, Presence, extension_of_function, extension_of_type, extension_with_namesake,
+};
 use serde::{Deserialize, Serialize};
 
 use super::security::acl::Securable;
@@ -32,6 +34,21 @@ impl ExtensionMember {
 }
 
 impl Extension {
+    /// Its definition; `None` if this version of the server has no such extension.
+    pub fn definition(&self) -> Option<&'static AvailableExtension> {
+        AvailableExtension::named(&self.name)
+    }
+
+    /// Whether every database has it.
+    pub fn is_permanent(&self) -> bool {
+        self.definition().is_some_and(|found| found.presence == Presence::Permanent)
+    }
+
+    /// Whether it needs another extension.
+    pub fn requires(&self, other: &Extension) -> bool {
+        self.definition().is_some_and(|found| found.requires.iter().any(|required| required.name == other.name))
+    }
+
     /// Whether its script has created an object.
     pub fn has_member(&self, oid: Oid) -> bool {
         self.members.iter().any(|member| member.oid == oid)
@@ -53,8 +70,8 @@ impl Catalog {
     /// are in the empty catalog with which stored definitions are bound.
     fn has_implicitly(&self, extension: &str) -> bool {
         let database = self.database(self.database_oid());
-        // Its view is always there.
-        extension == "pg_stat_statements" || database.is_none()
+        database.is_none()
+            || AvailableExtension::named(extension).is_some_and(|found| found.presence == Presence::Implicit)
     }
 
     /// The schema of an extension's objects; `None` if they do not exist.
@@ -86,15 +103,29 @@ impl Catalog {
             ("pg_catalog", Some(extension)) if is_written => self.extension_schema(extension).is_some(),
             ("pg_catalog", Some(extension)) if self.has_implicitly(extension) => true,
             (_, Some(extension)) => is_own(extension),
-            (_, None) if is_written && super::stored::identity::has_citext_variant(name) => is_own("citext"),
-            (_, None) => name == "gen_random_uuid" && is_own("pgcrypto"),
+            (_, None) => is_written && extension_with_namesake(name).is_some_and(is_own),
         }
     }
 
-    /// Whether a built-in type exists under a schema that is written with its name. The search path is not consulted.
-    pub fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool {
+    /// Whether the name of a built-in type means it, with the schema that is written. Without a schema, the type of an extension is
+    /// found even off the search path, unless a user-defined type hides it.
+    pub fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool {
         let Some(extension) = data_type.extension() else { return true };
-        let is_named = |own| schema.is_none_or(|schema| schema == "pg_catalog" || self.schema_oid(schema) == Some(own));
+        let is_named = |own: Oid| match schema {
+            Some(schema) => schema == "pg_catalog" || self.schema_oid(schema) == Some(own),
+            None => {
+                let earlier = search_path.iter().take_while(|searched| self.schema_oid(searched) != Some(own));
+                let hides =
+                    |searched: &String| self.type_named(Some(searched), data_type.base.info().name, search_path);
+                own == PG_CATALOG_OID || earlier.filter_map(hides).next().is_none()
+            }
+        };
         self.has_implicitly(extension) || self.extension_schema(extension).is_some_and(is_named)
+    }
+
+    /// Whether an extension has a type of this name in a schema.
+    pub fn has_extension_type(&self, schema: Oid, name: &str) -> bool {
+        let extension = extension_of_type(name).and_then(|extension| self.extension_named(extension));
+        extension.is_some_and(|extension| extension.schema == schema)
     }
 }

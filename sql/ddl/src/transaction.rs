@@ -406,9 +406,10 @@ impl<'a> DdlTransaction<'a> {
 
     /// 42710 when a schema has a type of this name: a relation's rows have a type too.
     pub fn require_free_type_name(&self, schema: Oid, name: &str) -> Result<()> {
-        let Some(found) = self.catalog.custom_type_in(schema, name) else { return Ok(()) };
-        if found.composite().is_some() {
-            return Err(duplicate_relation(name));
+        match self.catalog.custom_type_in(schema, name) {
+            None if !self.catalog.has_extension_type(schema, name) => return Ok(()),
+            Some(found) if found.composite().is_some() => return Err(duplicate_relation(name)),
+            _ => {}
         }
         let hint = "A relation has an associated type of the same name, so you must use a name that doesn't conflict with \
                     any existing type.";
@@ -468,7 +469,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// The type that a type name means, locked against being dropped.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
-        existing_built_in_type(name, || Some(&*self.catalog)).or_else(|error| {
+        existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
             if let Some(custom) = self.catalog.custom_type(found.custom)
@@ -484,7 +485,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// The type of a name, if users have made it.
     pub fn custom_type_of(&self, name: &TypeName) -> Option<DataType> {
-        let built_in = existing_built_in_type(name, || Some(&*self.catalog)).is_ok();
+        let built_in = existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).is_ok();
         if built_in { None } else { self.catalog.type_of_syntax(name, self.context.search_path) }
     }
 

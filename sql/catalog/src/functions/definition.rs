@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::extensions::EXTENSIONS;
 use alluvium_types::text::quote_identifier;
 
 use crate::security::acl::{Acl, AclEntry, Privileges, Securable};
@@ -120,10 +121,8 @@ impl Deparser<'_> {
 
     /// The name of an operator class, with the schema of its extension if that is not in the search path.
     fn operator_class_name(&self, class: &str) -> String {
-        let owner =
-            crate::OperatorClass::all().iter().find(|known| known.name == class).and_then(|known| known.extension);
-        let owner = owner.or((class == "citext_pattern_ops").then_some("citext"));
-        match owner.and_then(|owner| self.extension_schema(owner)) {
+        let owner = EXTENSIONS.iter().find(|owner| owner.operator_classes.iter().any(|known| known.name == class));
+        match owner.and_then(|owner| self.extension_schema(owner.name)) {
             Some(schema) => format!("{}.{class}", quote_identifier(schema)),
             None => class.to_owned(),
         }

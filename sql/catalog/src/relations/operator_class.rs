@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use alluvium_types::functions::extensions::{ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, Category, DataType};
 
 use crate::terms::TermClass;
@@ -34,39 +35,6 @@ pub struct OperatorClass {
     pub terms: TermClass,
 }
 
-/// The types of `btree_gin` and `btree_gist`.
-const SCALARS: &[BaseType] = {
-    use BaseType::*;
-    &[
-        Int2,
-        Int4,
-        Int8,
-        Float4,
-        Float8,
-        Numeric,
-        Money,
-        Oid,
-        Bool,
-        Text,
-        Bpchar,
-        Bytea,
-        Date,
-        Time,
-        Timetz,
-        Timestamp,
-        Timestamptz,
-        Interval,
-        Uuid,
-        Enum,
-        Inet,
-        Cidr,
-        Macaddr,
-        Macaddr8,
-        Bit,
-        Varbit,
-    ]
-};
-
 /// The classes of extensions are numbered from here, each followed by its family.
 const FIRST_EXTENSION_OID: Oid = 10_700;
 
@@ -96,27 +64,22 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
         extension: None,
         terms,
     }));
-    let mut add = |extension, method, name: &str, input, terms| {
-        let (oid, is_default) = (FIRST_EXTENSION_OID + 2 * all.len() as Oid, terms != T::Trigrams);
-        let (name, extension) = (name.to_owned(), Some(extension));
-        all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms });
-    };
-    add("pg_trgm", Gin, "gin_trgm_ops", Base(B::Text), T::Trigrams);
-    add("pg_trgm", Gist, "gist_trgm_ops", Base(B::Text), T::Trigrams);
-    add("hstore", Gin, "gin_hstore_ops", Base(B::Hstore), T::Jsonb);
-    add("hstore", Gist, "gist_hstore_ops", Base(B::Hstore), T::Jsonb);
-    add("ltree", Gist, "gist_ltree_ops", Base(B::Ltree), T::Path);
-    add("ltree", Gist, "gist__ltree_ops", ArrayOf(B::Ltree), T::Path);
-    for base in SCALARS.iter().chain(&[B::Varchar, B::Name, B::InternalChar]) {
-        add("btree_gin", Gin, &format!("{}_ops", base.info().name), Base(*base), T::Scalar);
-    }
-    for base in SCALARS {
-        let name = match base {
-            B::Money => "cash",
-            B::Varbit => "vbit",
-            other => other.info().name,
-        };
-        add("btree_gist", Gist, &format!("gist_{name}_ops"), Base(*base), T::Scalar);
+    for extension in EXTENSIONS {
+        for class in extension.operator_classes {
+            let terms = match class.entries {
+                ClassEntries::Ordered => continue,
+                ClassEntries::Scalar => T::Scalar,
+                ClassEntries::Trigrams => T::Trigrams,
+                ClassEntries::Keys => T::Jsonb,
+                ClassEntries::Path => T::Path,
+            };
+            let method = [Gin, Gist].into_iter().find(|method| method.name() == class.method);
+            let method = method.expect("an operator class of an extension names its access method");
+            let input = if class.input.array { ArrayOf(class.input.base) } else { Base(class.input.base) };
+            let (oid, is_default) = (FIRST_EXTENSION_OID + 2 * all.len() as Oid, class.is_default);
+            let (name, extension) = (class.name.to_owned(), Some(extension.name));
+            all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms });
+        }
     }
     all
 });

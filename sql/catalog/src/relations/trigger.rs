@@ -154,7 +154,7 @@ impl BuiltinTrigger {
 
     /// The extension that it belongs to.
     pub fn extension(self) -> Option<&'static str> {
-        (self == Self::Moddatetime).then_some("moddatetime")
+        (self == Self::Moddatetime).then_some(alluvium_types::functions::extensions::moddatetime::EXTENSION.name)
     }
 }
 

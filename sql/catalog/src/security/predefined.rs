@@ -2,6 +2,8 @@
 
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
+use alluvium_types::functions::extensions::plpgsql;
+
 use crate::{Extension, Membership, Oid, PG_CATALOG_OID, Role};
 
 /// `pg_database_owner`: its one member is the owner of the database, without a grant.
@@ -62,6 +64,6 @@ pub fn roles() -> impl Iterator<Item = Role> {
 
 /// The extension `plpgsql`. Its OID is below those of users' objects, so pg_dump leaves it out.
 pub fn plpgsql() -> Extension {
-    let (name, version) = ("plpgsql".to_owned(), "1.0".to_owned());
+    let (name, version) = (plpgsql::EXTENSION.name.to_owned(), plpgsql::EXTENSION.version.to_owned());
     Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version, members: Vec::new() }
 }

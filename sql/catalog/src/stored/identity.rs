@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::Print;
 use alluvium_syntax::ast::{Call, Expr, ExprKind, Ident, Literal, QualifiedName, TypeName};
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::{citext, extension_with_namesake};
 use alluvium_types::{DataType, Datum, EnumLabel, text};
 
 use crate::Oid;
@@ -72,9 +73,9 @@ pub fn type_name(data_type: DataType) -> TypeName {
     name
 }
 
-/// Removes the schema of a built-in type, unless that selects a spelling with keywords.
+/// Removes the schema of a built-in type, unless that selects a spelling with keywords, or a user-defined type could hide it.
 pub fn unqualify(name: &mut TypeName) {
-    if name.to_sql().starts_with("pg_catalog.") {
+    if super::Dependency::of_type_name(&name.name.name).is_none() && name.to_sql().starts_with("pg_catalog.") {
         name.name.qualifiers.clear();
     }
 }
@@ -135,7 +136,7 @@ pub const EXTENSION_SCHEMA: &str = "#extension";
 
 /// Whether `citext` has a function or an aggregate of this name.
 pub fn has_citext_variant(name: &str) -> bool {
-    matches!(name, "min" | "max") || alluvium_types::functions::extensions::citext::has_function(name)
+    extension_with_namesake(name) == Some(citext::EXTENSION.name)
 }
 
 /// The schema that marks an operator of an extension.

@@ -37,7 +37,7 @@ use alluvium_syntax::ast::{
 };
 use alluvium_syntax::{Print, Visitor, Walk};
 use alluvium_types::data_type::custom::element_of_array;
-use alluvium_types::functions::extensions::{extension_of_function, extension_of_type};
+use alluvium_types::functions::extensions::{extension_of_function, extension_of_type, extension_with_namesake};
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
 pub use names::{UniqueNames, entries, own_entries};
@@ -113,12 +113,9 @@ impl Dependency {
         if let Some(oid) = name.schema().and_then(identity::routine_of) {
             return Some(Self::Function(oid));
         }
-        if name.schema() == Some(identity::EXTENSION_SCHEMA) && identity::has_citext_variant(&name.name) {
-            return Some(Self::Extension("citext".to_owned()));
-        }
-        // pg_catalog has a function of this name too, which comes first.
-        let is_namesake = name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
-        let extension = if is_namesake { "pgcrypto" } else { extension_of_function(&name.name)? };
+        let is_namesake = name.schema().is_some_and(|schema| schema != "pg_catalog");
+        let namesake = extension_with_namesake(&name.name).filter(|_| is_namesake);
+        let extension = namesake.or_else(|| extension_of_function(&name.name))?;
         Some(Self::Extension(extension.to_owned()))
     }
 

@@ -114,6 +114,11 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for extension in catalog.extensions().filter(|extension| catalog.schema(extension.schema).is_some()) {
         add((class::EXTENSION, extension.oid, 0), (class::SCHEMA, extension.schema, 0), "n");
     }
+    for extension in catalog.extensions() {
+        for required in catalog.extensions().filter(|other| extension.requires(other)) {
+            add((class::EXTENSION, extension.oid, 0), (class::EXTENSION, required.oid, 0), "n");
+        }
+    }
     for (from, to, deptype) in super::text_search::dependencies(catalog) {
         add((from.0, from.1, 0), (to.0, to.1, 0), deptype);
     }

@@ -3,14 +3,14 @@
 use std::sync::LazyLock;
 
 use alluvium_base::error::Result;
-use alluvium_types::TYPES;
 use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, extension_of_type};
+use alluvium_types::{Array, DataType, Datum, TYPES};
 
 use super::SystemContext;
 use super::routines::{operators, with_extensions};
 use super::rows::{Rows, oid_array, row, system_views, text_array_or_null};
-use crate::{Oid, OperatorClass, PG_CATALOG_OID, class};
+use crate::{Oid, OperatorClass, class};
 
 system_views! { "pg_catalog"
     3079 pg_extension = pg_extension {
@@ -29,8 +29,8 @@ system_views! { "pg_catalog"
 /// The objects asked for that belong to installed extensions: the OIDs of the catalog, the object and the extension.
 pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, Oid)> {
     static MEMBERS: LazyLock<Vec<(Oid, Oid, &str)>> = LazyLock::new(|| members().collect());
-    // Every database has this one, which has no members.
-    if context.catalog.extensions().all(|extension| extension.name == "plpgsql") {
+    // These have no members.
+    if context.catalog.extensions().all(|extension| extension.is_permanent()) {
         return Vec::new();
     }
     let wanted = MEMBERS.iter().filter(|(_, oid, _)| context.wants_oid(*oid));
@@ -65,7 +65,7 @@ fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let conditions = text_array_or_null(&[""].repeat(dumped.len()));
         row!(rows,
             oid: extension.oid, extname: &extension.name, extowner: extension.owner, extnamespace: extension.schema,
-            extrelocatable: extension.members.is_empty(), extversion: &extension.version,
+            extrelocatable: extension.definition().is_some_and(|found| found.relocatable), extversion: &extension.version,
             extconfig: (!dumped.is_empty()).then(|| oid_array(dumped)), extcondition: conditions);
     }
     Ok(())
@@ -80,12 +80,15 @@ fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 }
 
 fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for available @ AvailableExtension { name, version, comment, .. } in EXTENSIONS {
+    for AvailableExtension { name, version, comment, trusted, relocatable, requires, .. } in EXTENSIONS {
         let installed = context.catalog.extension_named(name);
-        let fixed = installed.filter(|extension| extension.schema == PG_CATALOG_OID).map(|_| "pg_catalog");
+        let fixed = (!relocatable).then_some("pg_catalog");
+        let required = requires.iter().map(|required| Datum::text(required.name)).collect();
+        let required =
+            (!requires.is_empty()).then(|| Datum::Array(Array::one_dimensional(DataType::NAME, required).into()));
         row!(rows,
             name: *name, version: *version, installed: installed.is_some(), superuser: true,
-            trusted: available.is_trusted(), relocatable: true, schema: fixed, comment: *comment);
+            trusted: *trusted, relocatable: *relocatable, schema: fixed, requires: required, comment: *comment);
     }
     Ok(())
 }

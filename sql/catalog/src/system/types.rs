@@ -294,7 +294,7 @@ pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::routines::user_routines::add_casts(context, rows);
     for ((from, to), oid) in casts().zip(FIRST_CAST_OID..) {
-        if [from, to].iter().any(|side| !context.catalog.has_builtin_type(None, *side)) {
+        if [from, to].iter().any(|side| !context.catalog.has_builtin_type(None, *side, &[])) {
             continue;
         }
         let letter = match cast_context(from, to) {

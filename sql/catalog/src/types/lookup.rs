@@ -31,8 +31,8 @@ impl TypeLookup for Catalog {
         self.custom_type_name(oid, search_path)
     }
 
-    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool {
-        Catalog::has_builtin_type(self, schema, data_type)
+    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool {
+        Catalog::has_builtin_type(self, schema, data_type, search_path)
     }
 
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str> {

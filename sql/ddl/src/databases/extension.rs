@@ -1,5 +1,5 @@
 //! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
-//! Only `pg_cron` has a script.
+//! A [`Script`] adds those that are stored in the catalog.
 
 use std::sync::Arc;
 
@@ -8,8 +8,7 @@ use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
-use alluvium_types::functions::extensions::EXTENSIONS;
-use alluvium_types::functions::extensions::cron::PG_CRON;
+use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, Script};
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use crate::drop::Target;
@@ -24,7 +23,7 @@ pub(crate) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extensio
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
 }
 
-/// CREATE EXTENSION. No extension requires another, so CASCADE has nothing to add.
+/// CREATE EXTENSION.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension) -> Result<()> {
     let name = statement.name.name.clone();
     work.lock_name(EXTENSION_SPACE, &name)?;
@@ -36,7 +35,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
         }
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
-    let Some(available) = EXTENSIONS.iter().find(|available| available.name == name) else {
+    let Some(available) = AvailableExtension::named(&name) else {
         let names: Vec<_> = EXTENSIONS.iter().map(|available| available.name).collect();
         let message = format!("extension \"{name}\" is not available");
         let hint = format!("The available extensions are {}; others cannot be added.", names.join(", "));
@@ -47,24 +46,54 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
             format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
+    install(work, available, statement)
+}
+
+/// Creates an extension that does not exist and whose name is locked. With CASCADE, those that it requires come first.
+fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statement: &CreateExtension) -> Result<()> {
+    let name = available.name.to_owned();
+    for required in available.requires {
+        work.lock_name(EXTENSION_SPACE, required.name)?;
+        if find(work, required.name).is_ok() {
+            continue;
+        }
+        if !statement.cascade {
+            let message = format!("required extension \"{}\" is not installed", required.name);
+            let hint = "Use CREATE EXTENSION ... CASCADE to install required extensions too.";
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
+        }
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("installing required extension \"{}\"", required.name));
+        install(work, required, statement)?;
+    }
     let database = work.catalog.database(work.context.database);
     let may_create =
         database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
     let refusal = format!("permission denied to create extension \"{name}\"");
-    work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
+    work.require_superuser_or(|_| may_create && available.trusted, &refusal)?;
     let schema = match &statement.schema {
         Some(schema) => work.schema(&schema.name)?,
-        None if name == "plpgsql" || name == PG_CRON => PG_CATALOG_OID,
+        None if !available.relocatable => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
+    claim_type_names(work, available, schema)?;
     let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
-    let members = if name == PG_CRON { super::pg_cron::install(work)? } else { Vec::new() };
-    let extension = Extension { oid, name, owner, schema, version, members };
-    if extension.name == "unaccent" {
-        crate::text_search::create_unaccent(work, &extension)?;
+    let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new() };
+    match available.script {
+        Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,
+        Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
+        None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
     work.put(Object::Extension(extension))
+}
+
+/// Locks the names of an extension's types in a schema. 42710 if one is taken.
+fn claim_type_names(work: &mut DdlTransaction<'_>, available: &AvailableExtension, schema: Oid) -> Result<()> {
+    for base in available.types {
+        work.lock_name(schema, base.info().name)?;
+        work.require_new_type_name(schema, base.info().name)?;
+    }
+    Ok(())
 }
 
 /// An extension of the current role, locked.
@@ -97,13 +126,16 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -
 /// ALTER EXTENSION … SET SCHEMA.
 pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
     let found = lock_own(work, name)?;
-    if name == "plpgsql" || name == PG_CRON {
+    let Some(available) = found.definition().filter(|available| available.relocatable) else {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("extension \"{name}\" does not support SET SCHEMA"),
         ));
-    }
+    };
     let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
+    if schema != found.schema {
+        claim_type_names(work, available, schema)?;
+    }
     let moves = |object: &&Arc<TextSearchObject>| object.extension == Some(found.oid) && object.schema != schema;
     for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {
         work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
@@ -142,8 +174,8 @@ pub(crate) fn find_root(work: &mut DdlTransaction<'_>, name: &str, if_exists: bo
     let Ok(found) = find(work, name) else {
         return crate::drop::missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "extension", name).map(|()| None);
     };
-    if name == "plpgsql" {
-        return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
+    if found.is_permanent() {
+        return Err(SqlError::unsupported(format!("dropping the built-in extension \"{name}\"")));
     }
     work.require_owner(found.owner, "extension", name)?;
     Ok(Some(Target::Extension(found.oid)))

@@ -363,6 +363,8 @@ impl DdlTransaction<'_> {
             Target::Extension(oid) => {
                 if let Some(extension) = catalog.extension(oid) {
                     found.extend(self.extension_members(extension).into_iter().map(|member| (member, true)));
+                    let requiring = catalog.extensions().filter(|other| other.requires(extension));
+                    found.extend(requiring.map(|other| (Target::Extension(other.oid), false)));
                     let template = Template::ALL.into_iter().find(|template| template.name() == extension.name);
                     found.extend(
                         self.text_search_targets(|object| template.is_some_and(|own| object.has_template(own))),

@@ -7,6 +7,7 @@ use alluvium_catalog::{Index, IndexColumn, IndexExpression, IndexMethod, Operato
 use alluvium_executor::table::require_immutable;
 use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, DataType};
 
 use crate::constraints::key_columns::MAX_KEY_COLUMNS;
@@ -164,12 +165,15 @@ fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Defin
 pub(crate) fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
     let own = format!("{}_ops", data_type.internal_name(eval));
     let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
+    let fits = |known: &ClassDefinition| {
+        known.entries == ClassEntries::Ordered && known.name == class && known.input.same_type(data_type)
+    };
     match class {
         _ if class == own => Ok(None),
         "text_ops" | "varchar_ops" if text => Ok(None),
         "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class.to_owned())),
         "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
-        "citext_pattern_ops" if data_type.base == BaseType::Citext => Ok(Some(class.to_owned())),
+        _ if EXTENSIONS.iter().flat_map(|extension| extension.operator_classes).any(fits) => Ok(Some(class.to_owned())),
         "range_ops" if data_type.category() == alluvium_types::Category::Range => Ok(None),
         "array_ops" if data_type.array => Ok(None),
         "enum_ops" if data_type.is_enum() => Ok(None),

@@ -92,8 +92,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
         .extend(work.catalog.functions().filter(|found| owned(found.owner)).map(|found| Target::Function(found.oid)));
     targets
         .extend(work.catalog.operators().filter(|found| owned(found.owner)).map(|found| Target::Operator(found.oid)));
-    let extensions =
-        work.catalog.extensions().filter(|extension| owned(extension.owner) && extension.name != "plpgsql");
+    let extensions = work.catalog.extensions().filter(|extension| owned(extension.owner) && !extension.is_permanent());
     targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
     targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
     targets.extend(work.statistics_targets(|object| owned(object.owner)));

@@ -23,7 +23,9 @@ impl DdlTransaction<'_> {
     /// 42710 when a schema has a type of this name, be it that of a relation's rows.
     pub fn require_new_type_name(&self, schema: Oid, name: &str) -> Result<()> {
         let rows = matches!(self.catalog.relation_in(schema, name), Some(Relation::Table(_) | Relation::View(_)));
-        if rows || self.catalog.custom_type_in(schema, name).is_some() { Err(duplicate_type(name)) } else { Ok(()) }
+        let is_taken =
+            self.catalog.custom_type_in(schema, name).is_some() || self.catalog.has_extension_type(schema, name);
+        if rows || is_taken { Err(duplicate_type(name)) } else { Ok(()) }
     }
 
     /// Locks the name of a new type, and returns its schema.

@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::custom;
 use crate::extension::{self, ExtensionType};
 use crate::functions::EvalContext;
-use crate::functions::extensions::extension_of_type;
+use crate::functions::extensions::{extension_of_base, extension_of_type};
 use crate::{BaseType, DataType, DomainScope, IntervalFields};
 
 /// Type categories as in `pg_type.typcategory`.
@@ -207,6 +207,11 @@ impl BaseType {
         TYPES.get(at).unwrap_or_else(|| &USER_DEFINED[at - TYPES.len()])
     }
 
+    /// Whether its OID is in the range of the types of extensions.
+    pub(crate) fn has_extension_oid(self) -> bool {
+        self >= BaseType::Citext
+    }
+
     /// Stands for other types in signatures.
     pub fn is_polymorphic(self) -> bool {
         use BaseType::*;
@@ -336,7 +341,7 @@ impl DataType {
 
     /// The name of the extension that its representation belongs to.
     pub fn extension(self) -> Option<&'static str> {
-        extension_of_type(self.base.info().name)
+        extension_of_base(self.base)
     }
 
     /// The name as messages show it: `format_type` without modifier.

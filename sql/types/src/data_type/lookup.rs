@@ -25,7 +25,7 @@ pub trait TypeLookup: Any + Send + Sync {
     /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// Whether a built-in type exists, under a schema if one is given. That of an extension must have been created.
-    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool;
+    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType, search_path: &[String]) -> bool;
     /// The schema of an extension, if the path does not have it.
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
     /// The text search configuration or dictionary of an OID, if users have made it.

@@ -21,7 +21,7 @@ pub static CID: ExtensionType = ExtensionType {
     output: |value, _, out| {
         let _ = write!(out, "{}", value.iter().fold(0_u32, |number, byte| (number << 8) | u32::from(*byte)));
     },
-    receive: |message| (message.len() == 4).then(|| message.to_vec()),
+    receive: |message| Ok((message.len() == 4).then(|| message.to_vec())),
     send: |value, out| out.extend_from_slice(value),
     order: Order::fixed::<4>(),
     modifier: None,

@@ -4,7 +4,7 @@ use alluvium_base::error::Result;
 
 use super::{ExtensionType, Order};
 use crate::functions::comparisons;
-use crate::scalars::ltree::{self, functions, pattern, word_query};
+use crate::scalars::ltree::{self, pattern, word_query};
 use crate::{BaseType, DataType, TypeInfo};
 
 const VERSION: u8 = 1;
@@ -14,10 +14,10 @@ pub static LTREE: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Ltree, "ltree", 15_105),
     input: |text, _| ltree::parse(text),
     output: |value, _, out| out.push_str(&ltree::format(value)),
-    receive: |message| receive(ltree::parse, message),
+    receive: |message| Ok(receive(ltree::parse, message)),
     send: |value, out| send(ltree::format(value).as_bytes(), out),
     modifier: None,
-    functions: &[&comparisons(&[DataType::new(BaseType::Ltree); 2]), functions::PREDICATES, functions::FUNCTIONS],
+    functions: &[&comparisons(&[DataType::new(BaseType::Ltree); 2])],
     ..LQUERY
 };
 
@@ -26,7 +26,7 @@ pub static LQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Lquery, "lquery", 15_107),
     input: |text, _| pattern::parse(text),
     output: |value, _, out| out.push_str(&String::from_utf8_lossy(value)),
-    receive: |message| receive(pattern::parse, message),
+    receive: |message| Ok(receive(pattern::parse, message)),
     send,
     order: Order::BYTEWISE,
     modifier: None,
@@ -38,7 +38,7 @@ pub static LQUERY: ExtensionType = ExtensionType {
 pub static LTXTQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Ltxtquery, "ltxtquery", 15_109),
     input: |text, _| word_query::parse(text),
-    receive: |message| receive(word_query::parse, message),
+    receive: |message| Ok(receive(word_query::parse, message)),
     modifier: None,
     ..LQUERY
 };

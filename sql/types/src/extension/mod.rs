@@ -33,8 +33,8 @@ pub struct ExtensionType {
     pub input: fn(&str, &EvalContext) -> Result<Vec<u8>>,
     /// Text output.
     pub output: fn(&[u8], &EvalContext, &mut String),
-    /// Binary input; `None` for a malformed message.
-    pub receive: fn(&[u8]) -> Option<Vec<u8>>,
+    /// Binary input: `None` for a malformed message, and an error for a well-formed one whose value the type refuses.
+    pub receive: fn(&[u8]) -> Result<Option<Vec<u8>>>,
     /// Binary output.
     pub send: fn(&[u8], &mut Vec<u8>),
     /// Equality and order.

@@ -30,7 +30,7 @@ pub static XID8: ExtensionType = ExtensionType {
         Ok(number.map_err(|_| invalid_input("xid8", text))?.to_be_bytes().to_vec())
     },
     output: |value, _, out| numbers(value).for_each(|number| _ = write!(out, "{number}")),
-    receive: |message| (message.len() == 8).then(|| message.to_vec()),
+    receive: |message| Ok((message.len() == 8).then(|| message.to_vec())),
     send: |value, out| out.extend_from_slice(value),
     order: Order::fixed::<8>(),
     modifier: None,
@@ -93,8 +93,8 @@ const fn snapshot_type(info: TypeInfo) -> ExtensionType {
             }
         },
         receive: |message| {
-            let (count, rest) = message.split_first_chunk::<4>()?;
-            stored(numbers(rest).collect()).filter(|_| rest.len() == 8 * (u32::from_be_bytes(*count) as usize + 2))
+            let Some((count, rest)) = message.split_first_chunk::<4>() else { return Ok(None) };
+            Ok(stored(numbers(rest).collect()).filter(|_| rest.len() == 8 * (u32::from_be_bytes(*count) as usize + 2)))
         },
         send: |value, out| {
             out.extend((value.len() as u32 / 8).saturating_sub(2).to_be_bytes());

@@ -14,7 +14,7 @@ pub static TSVECTOR: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Tsvector, "tsvector", 3643),
     input: |text, _| vector::parse(text),
     output: |value, _, out| vector::format(value, out),
-    receive: vector::receive,
+    receive: |message| Ok(vector::receive(message)),
     send: vector::send,
     order: Order {
         compare: |a, b| compare(vector::sort_key, a, b),
@@ -32,7 +32,7 @@ pub static TSQUERY: ExtensionType = ExtensionType {
     info: TypeInfo::variable(BaseType::Tsquery, "tsquery", 3645),
     input: query_parser::parse,
     output: |value, _, out| query::format(value, out),
-    receive: query::receive,
+    receive: |message| Ok(query::receive(message)),
     send: query::send,
     order: Order {
         compare: |a, b| compare(query::sort_key, a, b),

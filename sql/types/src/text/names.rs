@@ -7,6 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
 use crate::functions::EvalContext;
+use crate::functions::extensions::extension_of_type;
 use crate::text_search::objects::{self, TextSearchKind};
 use crate::{BaseType, DataType, TypeLookup};
 
@@ -33,7 +34,7 @@ fn built_in_type(text: &str) -> Result<DataType> {
     match split_qualified_name(text)?.as_slice() {
         [name] | [_, name] if name == "char" => Ok(DataType::INTERNAL_CHAR),
         [name] => DataType::from_name(name),
-        [schema, name] if schema == "pg_catalog" => DataType::from_name(name),
+        [schema, name] if schema == "pg_catalog" || extension_of_type(name).is_some() => DataType::from_name(name),
         _ => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist"))),
     }
 }
@@ -150,8 +151,11 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
 /// The type of a name, built in or made by users. 42704 when there is none.
 pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
     let existing = built_in_type(name).and_then(|found| {
-        let exists =
-            found.extension().and_then(|_| context.types()).is_none_or(|catalog| catalog.has_builtin_type(None, found));
+        let is_found = |catalog: &dyn crate::TypeLookup| {
+            let schema = name.split_once('.').and_then(|(schema, _)| split_qualified_name(schema).ok()?.pop());
+            catalog.has_builtin_type(schema.as_deref(), found, &search_path(context))
+        };
+        let exists = found.extension().and_then(|_| context.types()).is_none_or(is_found);
         let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"));
         exists.then_some(found).ok_or_else(missing)
     });

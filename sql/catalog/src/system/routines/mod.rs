@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::functions::extensions::extension_of_routine;
 use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oid, operator_oids};
 use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
 use alluvium_types::functions::system::replication::takes_variadic_array;
@@ -236,7 +235,10 @@ pub(super) fn with_extensions() -> impl Iterator<Item = (&'static Routine, Optio
         let types = |routine: &'static Routine| {
             routine.args.iter().copied().chain([routine.result]).filter_map(DataType::from_oid)
         };
-        ROUTINES.iter().map(|routine| extension_of_routine(&routine.name, types(routine))).collect()
+        let extension = |routine: &'static Routine| {
+            oids::extension_of_oid(routine.oid).or_else(|| types(routine).find_map(DataType::extension))
+        };
+        ROUTINES.iter().map(extension).collect()
     });
     ROUTINES.iter().zip(EXTENSIONS.iter().copied())
 }

@@ -174,7 +174,7 @@ impl Binder<'_> {
         if let [arg] = args.as_slice()
             && arg.data_type().is_unknown()
             && !call.overloads.has_routines()
-            && let Some(to) = resolve::type_of_call(name)
+            && let Some(to) = self.type_of_call(name)
             && (matches!(arg, Scalar::Literal { .. }) || to.category() == Category::String)
         {
             return self.coerce(arg.clone(), to, Context::Explicit);
@@ -219,7 +219,7 @@ impl Binder<'_> {
                 // `int4('1')`, `text(x)`: a type's name called with one argument is a cast.
                 if let [arg] = args.as_slice()
                     && !arg.data_type().is_record()
-                    && let Some(to) = resolve::type_of_call(name)
+                    && let Some(to) = self.type_of_call(name)
                     && (arg.data_type().is_unknown()
                         || alluvium_types::cast::can_cast(arg.data_type(), to, Context::Explicit))
                 {
@@ -228,6 +228,12 @@ impl Binder<'_> {
                 Err(error)
             }
         }
+    }
+
+    /// The type whose name a call of one argument may be a cast to.
+    fn type_of_call(&self, name: &str) -> Option<DataType> {
+        let exists = |found: &DataType| self.context.catalog.schema_of_builtin(found.extension()).is_some();
+        DataType::from_name(name).ok().filter(|found| found.modifier < 0 && (self.in_stored || exists(found)))
     }
 
     /// The column of a set-returning call. A key of ORDER BY or GROUP BY means an equal call of the select list.

@@ -93,11 +93,6 @@ pub(crate) fn is_polymorphic(data_type: DataType) -> bool {
     data_type.base.is_polymorphic()
 }
 
-/// The type whose name a call of one argument may be a cast to.
-pub(crate) fn type_of_call(name: &str) -> Option<DataType> {
-    DataType::from_name(name).ok().filter(|data_type| data_type.modifier < 0)
-}
-
 /// The `=` of the operands of a comparison.
 pub(crate) fn equal_operator(other: &FunctionRef) -> Option<FunctionRef> {
     let [left, right] = other.args() else { return None };

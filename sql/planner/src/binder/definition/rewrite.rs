@@ -8,6 +8,7 @@ use alluvium_syntax::ast::{
     QueryBody, Select, SpecialForm, Step, Target, TypeName,
 };
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::EXTENSIONS;
 use alluvium_types::{BaseType, DataType, text};
 
 use super::recorder::{Recorder, Star, unstorable, written_name};
@@ -401,9 +402,9 @@ impl VisitorMut for Rewrite<'_> {
         if self.identify(name) {
             return Ok(());
         }
-        // This function is in pg_catalog and in an extension: the schema tells which of them is meant.
-        let is_of_extension =
-            name.name == "gen_random_uuid" && name.schema().is_some_and(|schema| schema != "pg_catalog");
+        // An alias is in pg_catalog and in an extension: the schema tells which of them is meant.
+        let is_alias = EXTENSIONS.iter().any(|extension| extension.aliases.contains(&name.name.as_str()));
+        let is_of_extension = is_alias && name.schema().is_some_and(|schema| schema != "pg_catalog");
         if is_of_extension {
             name.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
         } else if !name.name.starts_with('#') && name.schema() != Some("information_schema") {

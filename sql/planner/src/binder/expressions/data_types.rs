@@ -36,7 +36,7 @@ impl Binder<'_> {
 
 /// The type that a type name means: a built-in one, or one that users have made.
 pub fn data_type_of(name: &TypeName, eval: &EvalContext, search_path: &[String]) -> Result<DataType> {
-    existing_built_in_type(name, || Catalog::of_types(eval)).or_else(|error| match error.state() {
+    existing_built_in_type(name, search_path, || Catalog::of_types(eval)).or_else(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => {
             let Some(catalog) = Catalog::of_types(eval) else { return Err(error) };
             if let Some(schema) =
@@ -58,15 +58,20 @@ fn undefined_type(TypeName { name, array_bounds, .. }: &TypeName) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}{brackets}\" does not exist", name.dotted()))
 }
 
-/// [`built_in_type`], unless it belongs to an extension that the catalog does not have.
-pub fn existing_built_in_type<'a>(name: &TypeName, catalog: impl FnOnce() -> Option<&'a Catalog>) -> Result<DataType> {
-    let found = built_in_type(name)?;
-    let catalog = found.extension().and_then(|_| catalog());
-    if catalog.is_none_or(|catalog| catalog.has_builtin_type(name.name.schema(), found)) {
-        Ok(found)
-    } else {
-        Err(undefined_type(name))
+/// [`built_in_type`], unless it belongs to an extension that the catalog does not have, or a user-defined type hides it.
+pub fn existing_built_in_type<'a>(
+    name: &TypeName,
+    search_path: &[String],
+    catalog: impl FnOnce() -> Option<&'a Catalog>,
+) -> Result<DataType> {
+    let element = name.name.name.strip_prefix('_').unwrap_or(&name.name.name);
+    if extension_of_type(element).is_some()
+        && let Some((found, catalog)) = by_catalog_name(element).zip(catalog())
+        && !catalog.has_builtin_type(name.name.schema(), found, search_path)
+    {
+        return Err(undefined_type(name));
     }
+    built_in_type(name)
 }
 
 /// The built-in type that a type name means, or 42704. The types of extensions are found under any schema.

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 
+use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::strings::regexp;
 use crate::functions::strings::string::{lower, position, translate, upper};
@@ -12,8 +13,24 @@ const C: T = T::CITEXT;
 const S: T = T::TEXT;
 const TEXTS: T = T::array_of(BaseType::Text);
 
+/// The extension `citext`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    types: &[BaseType::Citext],
+    functions: &[FUNCTIONS],
+    table_functions: TABLE_FUNCTIONS,
+    operator_classes: &[ClassDefinition::new("btree", "citext_pattern_ops", C, ClassEntries::Ordered).optional()],
+    oids: Oids {
+        functions: "
+            citext_cmp 9750(citext,citext)
+            citext_larger 9751(citext,citext)
+            citext_smaller 9752(citext,citext)",
+        ..Oids::NONE
+    },
+    ..AvailableExtension::new("citext", "1.6", "data type for case-insensitive character strings")
+};
+
 /// The signatures.
-pub static FUNCTIONS: &[ScalarFunction] = &[
+static FUNCTIONS: &[ScalarFunction] = &[
     scalar("citext_cmp", &[C, C], T::INT4, |_, args| Ok(Datum::Int4(args[0].compare(&args[1]) as i32))),
     scalar("citext_larger", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_le())].clone())),
     scalar("citext_smaller", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_ge())].clone())),
@@ -37,7 +54,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 ];
 
 /// The set-returning ones.
-pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction { name: "regexp_matches", args: &[C, C], columns: &[("regexp_matches", TEXTS)], open: matches },
     TableFunction { name: "regexp_matches", args: &[C, C, S], columns: &[("regexp_matches", TEXTS)], open: matches },
     TableFunction {
@@ -53,12 +70,6 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         open: split_to_table,
     },
 ];
-
-/// Whether the extension has a function of this name.
-pub fn has_function(name: &str) -> bool {
-    FUNCTIONS.iter().any(|function| function.name == name)
-        || TABLE_FUNCTIONS.iter().any(|function| function.name == name)
-}
 
 /// The given flags behind an `i`, which a `c` among them cancels.
 fn flags(given: Option<&Datum>) -> Datum {

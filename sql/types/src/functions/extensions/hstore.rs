@@ -6,6 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 
+use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::documents::json_member::model_row;
 use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
@@ -15,6 +16,43 @@ use crate::{Array, BaseType, DataType as T, Datum, Record, json};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
+
+/// The extension `hstore`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    types: &[BaseType::Hstore],
+    functions: &[BOTH, FUNCTIONS],
+    table_functions: TABLE_FUNCTIONS,
+    operator_classes: &[
+        ClassDefinition::new("gin", "gin_hstore_ops", T::HSTORE, ClassEntries::Keys),
+        ClassDefinition::new("gist", "gist_hstore_ops", T::HSTORE, ClassEntries::Keys),
+    ],
+    oids: Oids {
+        functions: "
+            akeys 9500(hstore)
+            avals 9501(hstore)
+            defined 9502(hstore,text)
+            delete 9503(hstore,text) 9504(hstore,_text) 9505(hstore,hstore)
+            each 9506(hstore)
+            exist 9507(hstore,text)
+            exists_all 9508(hstore,_text)
+            exists_any 9509(hstore,_text)
+            fetchval 9510(hstore,text)
+            hs_concat 9511(hstore,hstore)
+            hs_contained 9512(hstore,hstore)
+            hs_contains 9513(hstore,hstore)
+            hstore 9514(text,text) 9515(_text) 9516(_text,_text) 9597(record)
+            hstore_to_array 9517(hstore)
+            hstore_to_json 9518(hstore)
+            hstore_to_jsonb 9519(hstore)
+            populate_record 9598(anyelement,hstore)
+            skeys 9520(hstore)
+            slice 9521(hstore,_text)
+            slice_array 9522(hstore,_text)
+            svals 9523(hstore)",
+        ..Oids::NONE
+    },
+    ..AvailableExtension::new("hstore", "1.8", "data type for storing sets of (key, value) pairs")
+};
 
 fn map(value: &Datum) -> Result<JsonObject<'_>> {
     jsonb(value)?.as_object().ok_or_else(|| crate::functions::framework::define::unexpected(value))
@@ -130,7 +168,7 @@ fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result
 macro_rules! twice {
     ($($name:literal $symbol:literal $args:expr, $result:expr, $eval:expr;)*) => {
         /// Those that have an operator and a function.
-        pub static BOTH: &[ScalarFunction] =
+        static BOTH: &[ScalarFunction] =
             &[$(scalar($name, $args, $result, $eval), scalar($symbol, $args, $result, $eval).infix()),*];
     };
 }
@@ -178,7 +216,7 @@ twice! {
 }
 
 /// The others.
-pub static FUNCTIONS: &[ScalarFunction] = &[
+static FUNCTIONS: &[ScalarFunction] = &[
     scalar("hstore", &[T::TEXT, T::TEXT], T::HSTORE, |_, args| with_key(&args[0], &args[1])).nullable(),
     scalar("hstore", &[TEXTS], T::HSTORE, |_, args| of_pairs(&args[0])),
     scalar("hstore", &[TEXTS, TEXTS], T::HSTORE, |_, args| of_columns(&args[0], &args[1])).nullable(),
@@ -210,7 +248,7 @@ fn rows(value: &Datum, row: impl Fn(&str, Option<&str>) -> Vec<Datum>) -> Result
 }
 
 /// The set-returning ones.
-pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+static TABLE_FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "each",
         args: &[T::HSTORE],

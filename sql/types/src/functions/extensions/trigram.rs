@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 
+use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::framework::define::{float8, scalar, string};
 use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
 use crate::{Array, BaseType, DataType as T, Datum};
@@ -15,8 +16,39 @@ use crate::{Array, BaseType, DataType as T, Datum};
 /// Three characters.
 pub type Trigram = [char; 3];
 
+/// The extension `pg_trgm`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    functions: &[FUNCTIONS],
+    operator_classes: &[
+        ClassDefinition::new("gin", "gin_trgm_ops", T::TEXT, ClassEntries::Trigrams).optional(),
+        ClassDefinition::new("gist", "gist_trgm_ops", T::TEXT, ClassEntries::Trigrams).optional(),
+    ],
+    oids: Oids {
+        functions: "
+            set_limit 9620(float4)
+            show_limit 9621()
+            show_trgm 9030(text)
+            similarity 9031(text,text)
+            strict_word_similarity 9622(text,text)
+            word_similarity 9627(text,text)",
+        operators: "
+            % 9708/9709:similarity_op(text,text)
+            %> 9710/9711:word_similarity_commutator_op(text,text)
+            %>> 9720/9721:strict_word_similarity_commutator_op(text,text)
+            <% 9712/9713:word_similarity_op(text,text)
+            <-> 9714/9715:similarity_dist(text,text)
+            <->> 9716/9717:word_similarity_dist_commutator_op(text,text)
+            <->>> 9724/9725:strict_word_similarity_dist_commutator_op(text,text)
+            <<% 9722/9723:strict_word_similarity_op(text,text)
+            <<-> 9718/9719:word_similarity_dist_op(text,text)
+            <<<-> 9726/9727:strict_word_similarity_dist_op(text,text)",
+        ..Oids::NONE
+    },
+    ..AvailableExtension::new("pg_trgm", "1.6", "text similarity measurement and index searching based on trigrams")
+};
+
 /// The signatures.
-pub static FUNCTIONS: &[ScalarFunction] = &[
+static FUNCTIONS: &[ScalarFunction] = &[
     scalar("similarity", TEXTS, T::FLOAT4, |context, args| {
         Measure::Whole.of(&args[0], &args[1], context).map(Datum::Float4)
     }),

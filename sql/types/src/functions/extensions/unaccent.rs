@@ -8,13 +8,28 @@ use alluvium_base::error::Result;
 use hashbrown::HashMap;
 use icu_normalizer::DecomposingNormalizerBorrowed as Normalizer;
 
+use super::{AvailableExtension, Oids, Script};
 use crate::functions::framework::define::{oid, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::text_search::functions::filtered;
 use crate::{BaseType, DataType as T, Datum};
 
+/// The extension `unaccent`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    functions: &[FUNCTIONS],
+    script: Some(Script::UnaccentDictionary),
+    oids: Oids {
+        functions: "
+            unaccent 9603(text) 9604(regdictionary,text)
+            unaccent_init 9601(internal)
+            unaccent_lexize 9602(internal)",
+        ..Oids::NONE
+    },
+    ..AvailableExtension::new("unaccent", "1.1", "text search dictionary that removes accents")
+};
+
 /// The signatures.
-pub static FUNCTIONS: &[ScalarFunction] = &[
+static FUNCTIONS: &[ScalarFunction] = &[
     scalar("unaccent", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(unaccent(string(&args[0])?)))).stable(),
     scalar("unaccent", &[T::new(BaseType::Regdictionary), T::TEXT], T::TEXT, by_dictionary).stable(),
 ];

@@ -162,9 +162,10 @@ impl<F: Builtin> FunctionRef<F> {
 
     /// The name of the extension that it belongs to, if it is built in.
     pub fn extension(&self) -> Option<&'static str> {
-        let Signature { name, args, result, .. } = self.signature();
-        self.is_builtin()
-            .then(|| crate::functions::extensions::extension_of_routine(name, args.iter().copied().chain([result])))?
+        match self.0 {
+            Target::Builtin { function, .. } => super::registry::extension_of(function),
+            Target::Routine(_) => None,
+        }
     }
 
     /// Whether it is compiled into the server. Only such functions may run on other threads and other computes.

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
+use crate::functions::extensions::EXTENSIONS;
 use crate::functions::{AggregateFunction, Builtin, FunctionRef, ScalarFunction, TableFunction};
 
 /// Scalar functions and operators, topic by topic.
@@ -31,15 +32,12 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::datetime::make::FUNCTIONS,
     crate::functions::datetime::truncate::FUNCTIONS,
     crate::functions::enumeration::FUNCTIONS,
-    crate::functions::extensions::FUNCTIONS,
     crate::functions::datetime::format_datetime::FUNCTIONS,
     crate::functions::numbers::format_number::FUNCTIONS,
     crate::functions::datetime::parse_datetime::FUNCTIONS,
     crate::functions::input::FUNCTIONS,
     crate::functions::strings::unicode::FUNCTIONS,
     crate::functions::uuids::FUNCTIONS,
-    crate::functions::extensions::hstore::BOTH,
-    crate::functions::extensions::hstore::FUNCTIONS,
     crate::functions::documents::json::FUNCTIONS,
     crate::functions::documents::json_build::FUNCTIONS,
     crate::functions::documents::json_member::FUNCTIONS,
@@ -50,10 +48,6 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::numbers::math::FUNCTIONS,
     crate::functions::misc::FUNCTIONS,
     crate::functions::system::trigger::FUNCTIONS,
-    crate::functions::extensions::trigram::FUNCTIONS,
-    crate::functions::extensions::unaccent::FUNCTIONS,
-    crate::functions::extensions::crypt::FUNCTIONS,
-    crate::functions::extensions::distance::OPERATORS,
     crate::functions::numbers::money::FUNCTIONS,
     crate::functions::network::FUNCTIONS,
     crate::functions::system::privileges::FUNCTIONS,
@@ -71,16 +65,21 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::system::ingest::FUNCTIONS,
     crate::functions::extensions::cron::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,
-    crate::functions::extensions::citext::FUNCTIONS,
 ];
 
-/// [`TOPICS`], then the functions of extension types.
+/// [`TOPICS`], then the functions of extensions and of extension types.
 static SCALARS: LazyLock<Vec<&[ScalarFunction]>> = LazyLock::new(|| {
-    let extensions = crate::TYPES.iter().filter_map(|info| info.base.extension());
-    TOPICS.iter().chain(extensions.flat_map(|of| of.functions)).copied().collect()
+    let of_types = crate::TYPES.iter().filter_map(|info| info.base.extension()).flat_map(|of| of.functions);
+    TOPICS.iter().chain(EXTENSIONS.iter().flat_map(|of| of.functions)).chain(of_types).copied().collect()
 });
 
-static AGGREGATES: &[&[AggregateFunction]] = &[
+static AGGREGATES: LazyLock<Vec<&[AggregateFunction]>> =
+    LazyLock::new(|| AGGREGATE_TOPICS.iter().copied().chain(EXTENSIONS.iter().map(|of| of.aggregates)).collect());
+
+static TABLE_FUNCTIONS: LazyLock<Vec<&[TableFunction]>> =
+    LazyLock::new(|| TABLE_TOPICS.iter().copied().chain(EXTENSIONS.iter().map(|of| of.table_functions)).collect());
+
+static AGGREGATE_TOPICS: &[&[AggregateFunction]] = &[
     crate::functions::aggregates::basic::AGGREGATES,
     crate::functions::aggregates::statistics::AGGREGATES,
     crate::functions::aggregates::collect::AGGREGATES,
@@ -90,14 +89,13 @@ static AGGREGATES: &[&[AggregateFunction]] = &[
     crate::functions::aggregates::ranges::AGGREGATES,
 ];
 
-static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
+static TABLE_TOPICS: &[&[TableFunction]] = &[
     crate::functions::system::administration::TABLE_FUNCTIONS,
     crate::functions::containers::array::TABLE_FUNCTIONS,
     crate::functions::system::check::TABLE_FUNCTIONS,
     crate::functions::system::ingest::TABLE_FUNCTIONS,
     crate::functions::input::TABLE_FUNCTIONS,
     crate::extension::snapshot::TABLE_FUNCTIONS,
-    crate::functions::extensions::hstore::TABLE_FUNCTIONS,
     crate::functions::documents::json::TABLE_FUNCTIONS,
     &crate::functions::documents::json_member::TABLE_FUNCTIONS,
     crate::functions::documents::jsonpath::TABLE_FUNCTIONS,
@@ -107,7 +105,6 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     crate::functions::numbers::series::TABLE_FUNCTIONS,
     crate::functions::system::replication::TABLE_FUNCTIONS,
     crate::functions::system::session::TABLE_FUNCTIONS,
-    crate::functions::extensions::citext::TABLE_FUNCTIONS,
     crate::text_search::functions::TABLE_FUNCTIONS,
 ];
 
@@ -149,9 +146,9 @@ lookups! {
     /// Operators of a symbol.
     operators: ScalarFunction = &SCALARS, |function| function.operator.then_some(function.name);
     /// Aggregates of a name.
-    aggregates: AggregateFunction = AGGREGATES, |function| Some(function.name);
+    aggregates: AggregateFunction = &AGGREGATES, |function| Some(function.name);
     /// Set-returning functions of a name.
-    table_functions: TableFunction = TABLE_FUNCTIONS, |function| Some(function.name);
+    table_functions: TableFunction = &TABLE_FUNCTIONS, |function| Some(function.name);
 }
 
 /// Every scalar function and operator.
@@ -167,6 +164,20 @@ pub fn all_aggregates() -> impl Iterator<Item = &'static AggregateFunction> {
 /// Every set-returning function.
 pub fn all_table_functions() -> impl Iterator<Item = &'static TableFunction> {
     TABLE_FUNCTIONS.iter().flat_map(|group| group.iter())
+}
+
+/// Every function that can be called by a name: that name, and the name of the function's extension.
+pub(crate) fn callable() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    let scalars = all_scalars().filter_map(|found| Some((callable_name(found)?, extension_of(found))));
+    let aggregates = all_aggregates().map(|found| (found.name, extension_of(found)));
+    scalars.chain(aggregates).chain(all_table_functions().map(|found| (found.name, extension_of(found))))
+}
+
+/// The name of the extension that lists a function, or else of the one that has a type of its signature.
+pub(super) fn extension_of<F: Builtin>(function: &'static F) -> Option<&'static str> {
+    let signature = function.signature();
+    let listing = EXTENSIONS.iter().find(|extension| extension.lists(function)).map(|extension| extension.name);
+    listing.or_else(|| signature.args.iter().chain([&signature.result]).find_map(|of| of.extension()))
 }
 
 /// Names of all functions, sorted: scalar ones (operators aside), aggregates, set-returning ones.

@@ -29,8 +29,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::CurrentQuery, &[], T::TEXT).volatile(),
     session(F::Version, &[], T::TEXT),
     session(F::PgBackendPid, &[], T::INT4),
-    session(F::PgStatStatementsReset, &[], T::VOID).volatile(),
-    session(F::PgStatStatementsReset, &[T::OID, T::OID, T::INT8], T::VOID).volatile(),
     session(F::PgBlockingPids, &[T::INT4], T::array_of(BaseType::Int4)).volatile(),
     session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::TEXT], T::PG_LSN).volatile(),
     session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::BYTEA], T::PG_LSN).volatile(),

@@ -6,12 +6,11 @@ use crate::functions::framework::define::scalar;
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
-fn not_a_trigger(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+pub(crate) fn not_a_trigger(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::new(SqlState::TRIGGER_PROTOCOL_VIOLATED, "trigger functions can only be called as triggers"))
 }
 
 pub(crate) static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("moddatetime", &[], T::TRIGGER, not_a_trigger).volatile(),
     scalar("suppress_redundant_updates_trigger", &[], T::TRIGGER, not_a_trigger).volatile(),
     scalar("tsvector_update_trigger", &[], T::TRIGGER, not_a_trigger).volatile(),
     scalar("tsvector_update_trigger_column", &[], T::TRIGGER, not_a_trigger).volatile(),

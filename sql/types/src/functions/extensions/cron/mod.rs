@@ -5,6 +5,7 @@ mod tests;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use super::{AvailableExtension, Script};
 use crate::datetime::{
     DAY_US, MAX_TIMESTAMP_US, MIN_TIMESTAMP_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_in_month,
 };
@@ -15,13 +16,21 @@ use crate::{DataType as T, Datum};
 /// The name of the extension.
 pub const PG_CRON: &str = "pg_cron";
 
+/// The extension `pg_cron`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    trusted: false,
+    relocatable: false,
+    script: Some(Script::Jobs),
+    ..AvailableExtension::new(PG_CRON, "1.6", "Job scheduler for PostgreSQL")
+};
+
 const MAX_SCHEDULE_BYTES: usize = 1024;
 /// The longest time until February 29 falls on a given day of the week.
 const SEARCHED_DAYS: i64 = 40 * 366;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// The signatures.
+/// The functions that the script uses. They are in `pg_catalog`, and no members of the extension.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::AlluviumHome, &[], T::TEXT),
     session(F::AlluviumInvoker, &[], T::NAME),

@@ -4,13 +4,24 @@
 //! which macros write. `functions.txt` has a name and, for each signature, `oid(arguments)`; `operators.txt` a symbol and
 //! `oid/function's oid:function(operands)`. A function of ours that PostgreSQL does not have takes a number of 9000 to 9999,
 //! which PostgreSQL leaves to others. Signatures without an entry are not shown in `pg_proc`: variants that PostgreSQL reaches by
-//! a cast, and functions that it writes as syntax.
+//! a cast, and functions that it writes as syntax. Each extension has such tables of its own ([`Oids`]).
 
 use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
 use crate::DataType;
+use crate::functions::extensions::{EXTENSIONS, Oids};
+
+/// The tables of `pg_catalog`, then those of the extensions.
+fn tables() -> impl Iterator<Item = Oids> {
+    let own = Oids {
+        functions: include_str!("functions.txt"),
+        operators: include_str!("operators.txt"),
+        types: include_str!("types.txt"),
+    };
+    std::iter::once(own).chain(EXTENSIONS.iter().map(|extension| extension.oids))
+}
 
 /// The OIDs in an operator's `pg_operator` row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,16 +37,16 @@ pub struct OperatorOids {
 /// By name and arguments, as they are written in the tables.
 type Signatures<T> = HashMap<(&'static str, &'static str), T>;
 
-/// Calls `add` with the name and each entry of its lines; an indented line continues the name before.
-fn entries(text: &'static str, mut add: impl FnMut(&'static str, &'static str)) {
+/// The entries of a table, each with the name before it.
+fn entries(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let mut name = "";
-    for line in text.lines() {
-        let mut words = line.split_ascii_whitespace();
-        if !line.starts_with(' ') {
-            name = words.next().unwrap_or_default();
+    text.split_ascii_whitespace().filter_map(move |word| {
+        let is_entry = word.ends_with(')');
+        if !is_entry {
+            name = word;
         }
-        words.for_each(|entry| add(name, entry));
-    }
+        is_entry.then_some((name, word))
+    })
 }
 
 /// `1394(float4)` → `1394`, `float4`
@@ -47,25 +58,36 @@ fn number(digits: &str) -> u32 {
     digits.parse().expect("an OID is a number")
 }
 
-static FUNCTIONS: LazyLock<Signatures<u32>> = LazyLock::new(|| {
-    let mut found = HashMap::new();
-    entries(include_str!("functions.txt"), |name, entry| {
+fn functions_of(table: Oids) -> impl Iterator<Item = ((&'static str, &'static str), u32)> {
+    entries(table.functions).map(|(name, entry)| {
         let (oid, args) = signature(entry);
-        found.insert((name, args), number(oid));
-    });
-    found
-});
+        ((name, args), number(oid))
+    })
+}
 
-static OPERATORS: LazyLock<Signatures<OperatorOids>> = LazyLock::new(|| {
-    let mut found = HashMap::new();
-    entries(include_str!("operators.txt"), |symbol, entry| {
+fn operators_of(table: Oids) -> impl Iterator<Item = ((&'static str, &'static str), OperatorOids)> {
+    entries(table.operators).map(|(symbol, entry)| {
         let (oids, args) = signature(entry);
         let (oid, function) = oids.split_once('/').expect("an operator has two numbers");
         let (function, function_name) = function.split_once(':').expect("an operator's function has a name");
-        found.insert((symbol, args), OperatorOids { oid: number(oid), function: number(function), function_name });
+        ((symbol, args), OperatorOids { oid: number(oid), function: number(function), function_name })
+    })
+}
+
+static FUNCTIONS: LazyLock<Signatures<u32>> = LazyLock::new(|| tables().flat_map(functions_of).collect());
+
+static OPERATORS: LazyLock<Signatures<OperatorOids>> = LazyLock::new(|| tables().flat_map(operators_of).collect());
+
+/// The name of the extension whose tables have a `pg_proc.oid`, for a function or behind an operator.
+pub fn extension_of_oid(function: u32) -> Option<&'static str> {
+    static OWNERS: LazyLock<HashMap<u32, &str>> = LazyLock::new(|| {
+        let numbers = |table: Oids| {
+            functions_of(table).map(|(_, oid)| oid).chain(operators_of(table).map(|(_, found)| found.function))
+        };
+        EXTENSIONS.iter().flat_map(|of| numbers(of.oids).map(|oid| (oid, of.name))).collect()
     });
-    found
-});
+    OWNERS.get(&function).copied()
+}
 
 fn arguments(args: &[DataType]) -> String {
     args.iter().map(|data_type| data_type.builtin_internal_name()).collect::<Vec<_>>().join(",")
@@ -107,7 +129,7 @@ static TYPES: LazyLock<HashMap<&'static str, TypeFunctions>> = LazyLock::new(|| 
         let (modifier_input, modifier_output) = (next(), next());
         Some((name, TypeFunctions { stem, input, output, receive, send, modifier_input, modifier_output }))
     };
-    include_str!("types.txt").lines().filter_map(entry).collect()
+    tables().flat_map(|table| table.types.lines()).filter_map(entry).collect()
 });
 
 /// The functions of a type by its `pg_type.typname`; of arrays those of `anyarray`'s values.

@@ -1,0 +1,43 @@
+//! The extension `btree_gist`: GiST operator classes whose one term is the value, and the operator `<->`, the absolute difference of
+//! two numbers, dates, times or intervals.
+
+use alluvium_base::error::Result;
+
+use super::AvailableExtension;
+use super::btree_gin::scalar_classes;
+use crate::functions::framework::define::scalar;
+use crate::functions::{EvalContext, Overloads, ScalarFunction};
+use crate::{DataType as T, Datum};
+
+/// The extension `btree_gist`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    functions: &[OPERATORS],
+    operator_classes: scalar_classes! { "gist":
+        Int2 "gist_int2_ops", Int4 "gist_int4_ops", Int8 "gist_int8_ops", Float4 "gist_float4_ops",
+        Float8 "gist_float8_ops", Numeric "gist_numeric_ops", Money "gist_cash_ops", Oid "gist_oid_ops",
+        Bool "gist_bool_ops", Text "gist_text_ops", Bpchar "gist_bpchar_ops", Bytea "gist_bytea_ops",
+        Date "gist_date_ops", Time "gist_time_ops", Timetz "gist_timetz_ops", Timestamp "gist_timestamp_ops",
+        Timestamptz "gist_timestamptz_ops", Interval "gist_interval_ops", Uuid "gist_uuid_ops",
+        Enum "gist_enum_ops", Inet "gist_inet_ops", Cidr "gist_cidr_ops", Macaddr "gist_macaddr_ops",
+        Macaddr8 "gist_macaddr8_ops", Bit "gist_bit_ops", Varbit "gist_vbit_ops",
+    },
+    ..AvailableExtension::new("btree_gist", "1.7", "support for indexing common datatypes in GiST")
+};
+
+macro_rules! distances {
+    ($($operand:ident $result:ident,)*) => {
+        &[$(scalar("<->", &[T::$operand; 2], T::$result, |context, args| distance(T::$operand, args, context)).infix(),)*]
+    };
+}
+
+/// The signatures.
+static OPERATORS: &[ScalarFunction] = distances! {
+    INT2 INT2, INT4 INT4, INT8 INT8, FLOAT4 FLOAT4, FLOAT8 FLOAT8, MONEY MONEY, DATE INT4, TIME INTERVAL,
+    TIMESTAMP INTERVAL, TIMESTAMPTZ INTERVAL, INTERVAL INTERVAL,
+};
+
+fn distance(of: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+    let (greater, less) = if args[0].compare(&args[1]).is_lt() { (1, 0) } else { (0, 1) };
+    let subtract = Overloads::builtin("-").operator(Some(of), of)?.function;
+    subtract.call(context, &[args[greater].clone(), args[less].clone()], &[of; 2])
+}

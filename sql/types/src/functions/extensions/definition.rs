@@ -1,0 +1,156 @@
+//! [`AvailableExtension`]: the definition of an extension. Visibility, dependencies, system catalogs and dumps are derived from it.
+
+use crate::functions::{AggregateFunction, ScalarFunction, TableFunction};
+use crate::{BaseType, DataType};
+
+/// An extension that CREATE EXTENSION accepts. Its objects are compiled in, and exist in a database once it is created there.
+pub struct AvailableExtension {
+    /// `pg_extension.extname`
+    pub name: &'static str,
+    /// Its only version.
+    pub version: &'static str,
+    /// The comment that CREATE EXTENSION gives it.
+    pub comment: &'static str,
+    /// Whether a role with CREATE on the database may create it. The others need a superuser.
+    pub trusted: bool,
+    /// Whether it can be in any schema. The others are in `pg_catalog`.
+    pub relocatable: bool,
+    /// The databases that have its objects.
+    pub presence: Presence,
+    /// The extensions that must be created before it.
+    pub requires: &'static [&'static AvailableExtension],
+    /// Its types, each with its array type. A built-in function that takes or returns one is a member too.
+    pub types: &'static [BaseType],
+    /// Its functions and operators, in groups.
+    pub functions: &'static [&'static [ScalarFunction]],
+    /// Its aggregates.
+    pub aggregates: &'static [AggregateFunction],
+    /// Its set-returning functions.
+    pub table_functions: &'static [TableFunction],
+    /// The names of functions of `pg_catalog` that its schema has too.
+    pub aliases: &'static [&'static str],
+    /// Its operator classes.
+    pub operator_classes: &'static [ClassDefinition],
+    /// The OIDs of its functions and operators.
+    pub oids: Oids,
+    /// The part of CREATE EXTENSION that stores objects in the catalog.
+    pub script: Option<Script>,
+}
+
+/// The databases that have the objects of an extension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// Those in which it has been created.
+    Created,
+    /// All. It can be created and dropped nevertheless, which moves its objects.
+    Implicit,
+    /// All. It is created with the database, and cannot be dropped.
+    Permanent,
+}
+
+/// The scripts of extensions. `sql/ddl/src/databases/extension.rs` runs them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Script {
+    /// The schema `cron` with its tables and functions.
+    Jobs,
+    /// The text search dictionary `unaccent`.
+    UnaccentDictionary,
+}
+
+/// Tables of OIDs, in the syntax of [`crate::functions::framework::oids`]. Stored operators and casts refer to these numbers, so
+/// they must never change.
+#[derive(Clone, Copy, Debug)]
+pub struct Oids {
+    /// As `functions.txt`.
+    pub functions: &'static str,
+    /// As `operators.txt`.
+    pub operators: &'static str,
+    /// As `types.txt`.
+    pub types: &'static str,
+}
+
+impl Oids {
+    /// Empty tables.
+    pub const NONE: Self = Self { functions: "", operators: "", types: "" };
+}
+
+/// An operator class of an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct ClassDefinition {
+    /// `pg_am.amname`
+    pub method: &'static str,
+    /// `pg_opclass.opcname`
+    pub name: &'static str,
+    /// The type that it indexes.
+    pub input: DataType,
+    /// Whether an index that names no class gets it.
+    pub is_default: bool,
+    /// The entries that an index has for a value.
+    pub entries: ClassEntries,
+}
+
+/// The entries that an index has for a value. The access methods of the catalog implement them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClassEntries {
+    /// The value, as the key of a B-tree.
+    Ordered,
+    /// The value, as the one term of an inverted index.
+    Scalar,
+    /// The trigrams of a text.
+    Trigrams,
+    /// The keys and the values of a map.
+    Keys,
+    /// A path of labels, or each in an array.
+    Path,
+}
+
+impl ClassDefinition {
+    /// The default class of a type for an access method.
+    pub const fn new(method: &'static str, name: &'static str, input: DataType, entries: ClassEntries) -> Self {
+        Self { method, name, input, is_default: true, entries }
+    }
+
+    /// The same class, used only by indexes that name it.
+    #[must_use]
+    pub const fn optional(self) -> Self {
+        Self { is_default: false, ..self }
+    }
+}
+
+impl AvailableExtension {
+    /// A trusted, relocatable extension without objects.
+    pub const fn new(name: &'static str, version: &'static str, comment: &'static str) -> Self {
+        Self {
+            name,
+            version,
+            comment,
+            trusted: true,
+            relocatable: true,
+            presence: Presence::Created,
+            requires: &[],
+            types: &[],
+            functions: &[],
+            aggregates: &[],
+            table_functions: &[],
+            aliases: &[],
+            operator_classes: &[],
+            oids: Oids::NONE,
+            script: None,
+        }
+    }
+
+    /// The extension of a name.
+    pub fn named(name: &str) -> Option<&'static Self> {
+        super::EXTENSIONS.iter().copied().find(|extension| extension.name == name)
+    }
+
+    /// Whether a function of any kind is an entry of its tables.
+    pub(crate) fn lists<F>(&self, function: &F) -> bool {
+        fn holds<T, F>(table: &[T], function: &F) -> bool {
+            table.as_ptr_range().contains(&std::ptr::from_ref(function).cast())
+        }
+        self.functions.iter().any(|group| holds(group, function))
+            || holds(self.aggregates, function)
+            || holds(self.table_functions, function)
+    }
+}

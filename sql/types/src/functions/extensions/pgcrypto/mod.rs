@@ -1,0 +1,83 @@
+//! The extension `pgcrypto`: digests, random bytes and password hashes.
+
+mod crypt;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use rand::RngCore;
+use sha2::Digest;
+
+use super::{AvailableExtension, Oids};
+use crate::functions::ScalarFunction;
+use crate::functions::framework::define::{bytea, int4, scalar, string};
+use crate::{DataType as T, Datum};
+
+/// The extension `pgcrypto`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    functions: &[FUNCTIONS, crypt::FUNCTIONS],
+    aliases: &["gen_random_uuid"],
+    oids: Oids {
+        functions: "
+            crypt 9611(text,text)
+            digest 9010(text,text) 9011(bytea,text)
+            gen_random_bytes 9014(int4)
+            gen_salt 9612(text) 9613(text,int4)
+            hmac 9012(text,text,text) 9013(bytea,bytea,text)",
+        ..Oids::NONE
+    },
+    ..AvailableExtension::new("pgcrypto", "1.3", "cryptographic functions")
+};
+
+static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("digest", &[T::TEXT, T::TEXT], T::BYTEA, |_, args| {
+        hash(string(&args[1])?, None, string(&args[0])?.as_bytes())
+    }),
+    scalar("digest", &[T::BYTEA, T::TEXT], T::BYTEA, |_, args| hash(string(&args[1])?, None, bytea(&args[0])?)),
+    scalar("hmac", &[T::TEXT, T::TEXT, T::TEXT], T::BYTEA, |_, args| {
+        hash(string(&args[2])?, Some(string(&args[1])?.as_bytes()), string(&args[0])?.as_bytes())
+    }),
+    scalar("hmac", &[T::BYTEA, T::BYTEA, T::TEXT], T::BYTEA, |_, args| {
+        hash(string(&args[2])?, Some(bytea(&args[1])?), bytea(&args[0])?)
+    }),
+    scalar("gen_random_bytes", &[T::INT4], T::BYTEA, |_, args| {
+        let length = usize::try_from(int4(&args[0])?).ok().filter(|length| (1..=1024).contains(length));
+        let length = length
+            .ok_or_else(|| SqlError::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range"))?;
+        let mut bytes = vec![0; length];
+        fill_randomly(&mut bytes);
+        Ok(Datum::Bytea(bytes.into()))
+    })
+    .volatile(),
+];
+
+#[expect(clippy::disallowed_methods, reason = "these functions are random by definition")]
+fn fill_randomly(bytes: &mut [u8]) {
+    rand::rng().fill_bytes(bytes);
+}
+
+pub(crate) fn random_bytes() -> [u8; 16] {
+    let mut bytes = [0; 16];
+    fill_randomly(&mut bytes);
+    bytes
+}
+
+/// The digest of data by the name of its algorithm; with a key, its HMAC.
+fn hash(algorithm: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Datum> {
+    fn of<D: EagerHash + Digest>(key: Option<&[u8]>, data: &[u8]) -> Datum {
+        let Some(key) = key else { return Datum::Bytea(D::digest(data).to_vec().into()) };
+        let keyed = Hmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
+        Datum::Bytea(keyed.chain_update(data).finalize().into_bytes().to_vec().into())
+    }
+    Ok(match algorithm.to_ascii_lowercase().as_str() {
+        "md5" => of::<md5::Md5>(key, data),
+        "sha1" => of::<sha1::Sha1>(key, data),
+        "sha224" => of::<sha2::Sha224>(key, data),
+        "sha256" => of::<sha2::Sha256>(key, data),
+        "sha384" => of::<sha2::Sha384>(key, data),
+        "sha512" => of::<sha2::Sha512>(key, data),
+        _ => {
+            let message = format!("Cannot use \"{algorithm}\": No such hash algorithm");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    })
+}
