@@ -69,10 +69,10 @@ pub(crate) fn operator(
     casts: Casts<'_>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
-    // An untyped operand is first taken to be of the other's type.
+    // An untyped operand is first taken to be of the other's type, without its modifier.
     let assumed: Vec<DataType> = match given.as_slice() {
-        [left, right] if left.is_unknown() && !right.is_unknown() => vec![*right, *right],
-        [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, *left],
+        [left, right] if left.is_unknown() && !right.is_unknown() => vec![right.with_modifier(-1), *right],
+        [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, left.with_modifier(-1)],
         _ => given.clone(),
     };
     // An operator of all arrays yields to one that an extension declares for an array of its own type.
@@ -361,5 +361,7 @@ pub(crate) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)
             }
         });
     }
-    Ok(chosen.unwrap_or(DataType::TEXT))
+    // An untyped value is not fitted to the modifier of the others.
+    let has_untyped = types.iter().any(|data_type| data_type.is_unknown());
+    Ok(chosen.map_or(DataType::TEXT, |chosen| if has_untyped { chosen.with_modifier(-1) } else { chosen }))
 }
