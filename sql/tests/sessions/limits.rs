@@ -53,6 +53,9 @@ fn cases() -> Vec<(&'static str, String)> {
         ("a regular expression with", "select 'a' ~ '((a{255}){255}){40}'".into()),
         ("a regular expression with", "select 'a' ~ (repeat('(', 2500) || repeat(')', 2500))".into()),
         ("labels of an `ltree`", "select repeat('a', 10000)::ltree".into()),
+        ("dimensions of a `vector`", "select array_fill(1, array[160000])::vector".into()),
+        ("dimensions of a `sparsevec`", "select array_fill(1, array[160000])::sparsevec".into()),
+        ("dimensions of a `sparsevec`", "select '{}/10000000000'::sparsevec".into()),
         ("settings stored", format!("alter role postgres set search_path = '{}'", "a".repeat(2560 << 10))),
         (
             "settings stored",
@@ -83,7 +86,8 @@ fn statements_beyond_a_limit_get_the_documented_error() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let mut session = connect(&server(temporary.path()));
     let schema = format!(
-        "create extension ltree; create table wide ({}); create table keyed (k text primary key, v text unique)",
+        "create extension ltree; create extension vector; create table wide ({});
+        create table keyed (k text primary key, v text unique)",
         list(400, "c# int")
     );
     assert_eq!(answer(&mut session, &schema), "CREATE TABLE");

@@ -13,6 +13,7 @@ CREATE ROLE clerk LOGIN;
 CREATE EXTENSION citext;
 CREATE EXTENSION hstore;
 CREATE EXTENSION ltree;
+CREATE EXTENSION vector;
 CREATE EXTENSION IF NOT EXISTS pg_trgm;
 
 ## Queries
@@ -653,6 +654,8 @@ DROP EXTENSION pg_cron;
 
 = Types of the extensions citext, hstore and ltree
 SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a', 'a.b'::ltree ~ '*.b';
+= Types of the extension vector
+SELECT '[1,2]'::vector <-> '[4,6]', '[1,2]'::halfvec <=> '[2,1]', '{1:2}/5'::sparsevec <#> '{1:3}/5', B'10' <~> B'11';
 
 = Any other extension
 CREATE EXTENSION postgis;

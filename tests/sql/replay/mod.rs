@@ -2,7 +2,7 @@
 //!
 //! Rows, row counts and SQLSTATEs are compared, but not the texts of errors and notices. A step may differ only if it expects
 //! 0A000, if it follows a comment `# ours`, or if `tests/sql/replay/known_differences.txt` lists it. `BLESS=1` rewrites that list;
-//! review what it adds.
+//! review what it adds. Scripts that create the extension `vector` are left out, because that server has no pgvector.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -114,6 +114,7 @@ async fn the_scripts_hold_the_answers_of_postgres() {
         let script = std::fs::read_to_string(path).expect("a readable script");
         reset(&admin).await;
         let found = match blocks.contains(path) {
+            true if script.to_lowercase().contains("create extension vector") => continue,
             true => replay_blocks(&postgres, &script).await,
             // They would need a hot standby.
             false if script.contains("\nreplica") => continue,

@@ -54,7 +54,10 @@ fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
     let classes = OperatorClass::all().iter().flat_map(|found| {
         [(class::OPERATOR_CLASS, found.oid, found.extension), (class::OPERATOR_FAMILY, found.family, found.extension)]
     });
-    let all = types.chain(functions).chain(operators).chain(classes);
+    let ordered = super::operator_classes::extension_classes().flat_map(|(_, oid, extension)| {
+        [(class::OPERATOR_CLASS, oid, Some(extension)), (class::OPERATOR_FAMILY, oid + 1, Some(extension))]
+    });
+    let all = types.chain(functions).chain(operators).chain(classes).chain(ordered);
     all.filter_map(|(class, oid, extension)| Some((class, oid, extension?)))
 }
 

@@ -1,6 +1,7 @@
 //! Access methods and operator classes: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::functions::framework::oids::operator_oids;
 use alluvium_types::{BaseType, DataType, TYPES};
 
@@ -96,10 +97,27 @@ fn with_type(class: &'static Class) -> Option<(&'static Class, BaseType)> {
     Some((class, TYPES.iter().find(|info| info.name == class.4)?.base))
 }
 
+/// The B-tree classes of extensions are numbered from here, each followed by its family.
+const FIRST_EXTENSION_CLASS: Oid = 10_600;
+
+/// The B-tree classes of extensions, each with its OID and the name of its extension.
+pub(super) fn extension_classes() -> impl Iterator<Item = (&'static ClassDefinition, Oid, &'static str)> {
+    let all = EXTENSIONS.iter().flat_map(|of| of.operator_classes.iter().map(|class| (class, of.name)));
+    let ordered = all.filter(|(class, _)| class.entries == ClassEntries::Ordered);
+    ordered.zip((FIRST_EXTENSION_CLASS..).step_by(2)).map(|((class, extension), oid)| (class, oid, extension))
+}
+
 /// `pg_opclass.oid` of the operators that order an indexed column: of the class that it names, or its type's.
 pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
     if let Some(class) = NAMED_CLASSES.iter().find(|class| named == Some(class.1)) {
         return class.0;
+    }
+    let is_meant = |class: &ClassDefinition| named.map_or(class.is_default, |name| name == class.name);
+    if data_type.extension().is_some()
+        && let Some((_, oid, _)) =
+            extension_classes().find(|(class, ..)| class.input.same_type(data_type) && is_meant(class))
+    {
+        return oid;
     }
     let base = match data_type.base {
         _ if data_type.array => BaseType::AnyArray,
@@ -138,6 +156,12 @@ fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             oid: *oid, opcmethod: BTREE, opcname: *name, opcnamespace: PG_CATALOG_OID, opcowner: 10u32,
             opcfamily: *family, opcintype: base as u32, opcdefault: default);
     }
+    for (class, oid, extension) in extension_classes() {
+        let Some(schema) = context.catalog.extension_schema(extension) else { continue };
+        row!(rows,
+            oid: oid, opcmethod: BTREE, opcname: class.name, opcnamespace: schema, opcowner: 10u32,
+            opcfamily: oid + 1, opcintype: class.input.oid(), opcdefault: class.is_default);
+    }
     row!(rows, oid: HASH_ENUM_CLASS, opcmethod: 405u32, opcname: "enum_ops", opcnamespace: PG_CATALOG_OID,
         opcowner: 10u32, opcfamily: 3523u32, opcintype: BaseType::AnyEnum as u32, opcdefault: true);
     for (class, method, schema) in inverted_classes(context.catalog) {
@@ -156,6 +180,10 @@ fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: *family, opfmethod: BTREE, opfname: *name, opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
         }
+    }
+    for (class, oid, extension) in extension_classes() {
+        let Some(schema) = context.catalog.extension_schema(extension) else { continue };
+        row!(rows, oid: oid + 1, opfmethod: BTREE, opfname: class.name, opfnamespace: schema, opfowner: 10u32);
     }
     row!(rows, oid: 3523u32, opfmethod: 405u32, opfname: "enum_ops", opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
     for (class, method, schema) in inverted_classes(context.catalog) {

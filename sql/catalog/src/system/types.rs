@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_types::cast::{CastContext, cast_context};
+use alluvium_types::extension::Cast;
 use alluvium_types::functions::framework::oids::{TypeFunctions, function_oid, type_functions};
 use alluvium_types::{BaseType, DataType, Datum, TYPES, row_array_oid, row_type_oid};
 
@@ -282,13 +283,19 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     let types =
         || TYPES.iter().map(|info| DataType::new(info.base)).filter(|data_type| !data_type.base.is_signature_only());
     let pairs = types().flat_map(move |from| types().map(move |to| (from, to)));
-    pairs.filter(|(from, to)| from != to && alluvium_types::cast::is_listed(from.base, to.base))
+    let of_arrays = Cast::of_arrays().map(|cast| (cast.from, cast.to));
+    let fitted = types().filter(|of| of.base.extension().is_some_and(|of| of.modifier.is_some()));
+    let listed = pairs.filter(|(from, to)| from != to && alluvium_types::cast::is_listed(from.base, to.base));
+    listed.chain(of_arrays).chain(fitted.map(|of| (of, of)))
 }
 
-/// The function of a cast, which bears the name of the type that it makes; without one the text is converted.
+/// The function of a cast, which bears the name of the type that it makes, or of both; without one the text is converted.
 pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
     let name = to.builtin_internal_name();
-    function_oid(&name, &[from]).or_else(|| function_oid(&name, &[from, DataType::INT4, DataType::BOOL]))
+    let with_modifier = |name: &str| function_oid(name, &[from, DataType::INT4, DataType::BOOL]);
+    let source = if from.array { "array" } else { from.base.info().name };
+    let of_extension = || with_modifier(&format!("{source}_to_{}", to.base.info().name));
+    function_oid(&name, &[from]).or_else(|| with_modifier(&name)).or_else(of_extension)
 }
 
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -298,6 +305,7 @@ fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             continue;
         }
         let letter = match cast_context(from, to) {
+            _ if from == to => "i",
             Some(CastContext::Implicit) => "i",
             Some(CastContext::Assignment) => "a",
             _ => "e",

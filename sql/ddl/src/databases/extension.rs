@@ -75,7 +75,7 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
         None if !available.relocatable => PG_CATALOG_OID,
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
-    claim_type_names(work, available, schema)?;
+    claim_type_names(work, available, schema, "")?;
     let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
     let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new() };
     match available.script {
@@ -87,11 +87,17 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
     work.put(Object::Extension(extension))
 }
 
-/// Locks the names of an extension's types in a schema. 42710 if one is taken.
-fn claim_type_names(work: &mut DdlTransaction<'_>, available: &AvailableExtension, schema: Oid) -> Result<()> {
-    for base in available.types {
-        work.lock_name(schema, base.info().name)?;
-        work.require_new_type_name(schema, base.info().name)?;
+/// Locks the names of an extension's types in a schema. 42710 if one is taken; `place` ends that message.
+fn claim_type_names(
+    work: &mut DdlTransaction<'_>,
+    available: &AvailableExtension,
+    schema: Oid,
+    place: &str,
+) -> Result<()> {
+    for name in available.types.iter().map(|base| base.info().name) {
+        work.lock_name(schema, name)?;
+        let taken = |error: SqlError| SqlError::new(error.state(), format!("{}{place}", error.message()));
+        work.require_new_type_name(schema, name).map_err(taken)?;
     }
     Ok(())
 }
@@ -132,9 +138,10 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str
             format!("extension \"{name}\" does not support SET SCHEMA"),
         ));
     };
+    let place = format!(" in schema \"{schema}\"");
     let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
     if schema != found.schema {
-        claim_type_names(work, available, schema)?;
+        claim_type_names(work, available, schema, &place)?;
     }
     let moves = |object: &&Arc<TextSearchObject>| object.extension == Some(found.oid) && object.schema != schema;
     for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {

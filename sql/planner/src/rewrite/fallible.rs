@@ -25,7 +25,12 @@ pub(super) fn tree_may_fail(rel: &Rel) -> bool {
 /// Whether an aggregate or one of its arguments may fail.
 pub(super) fn aggregate_may_fail(call: &Aggregate) -> bool {
     let mut found = !call.function.is_builtin()
-        || matches!(call.function.intrinsic(), Some(Intrinsic::Collect | Intrinsic::OrderedSet));
+        || match call.function.intrinsic() {
+            Some(Intrinsic::Collect | Intrinsic::OrderedSet) => true,
+            // Vectors may differ in their dimensions.
+            Some(Intrinsic::Sum | Intrinsic::Average) => call.function.extension().is_some(),
+            _ => false,
+        };
     call.for_each_scalar(&mut |scalar| found = found || scalar.any(&node_may_fail));
     found
 }

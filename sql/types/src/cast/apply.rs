@@ -52,6 +52,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         let (element, elements) = (array.element, array.elements.clone());
         return Ok(Datum::Array(Arc::new(Array { element, dimensions: vec![(elements.len() as u32, 0)], elements })));
     }
+    if let Some(cast) = crate::extension::Cast::of_array(from, to) {
+        return (cast.convert)(value);
+    }
     if from.array || to.array || from.base == B::Unknown {
         return through_text(value, from, to, context);
     }

@@ -51,6 +51,9 @@ pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
             cast_context(unit(from), unit(to))
         };
     }
+    if let Some(cast) = crate::extension::Cast::of_array(from, to) {
+        return Some(cast.context);
+    }
     if from.is_record() && to.is_record() {
         return (from.is_pseudo_record() || to.is_pseudo_record()).then_some(CastContext::Implicit);
     }

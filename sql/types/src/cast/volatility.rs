@@ -18,6 +18,9 @@ pub fn is_immutable(from: DataType, to: DataType) -> bool {
     if from.is_record() && to.is_record() || to.base == Any || to.base.is_polymorphic() {
         return true;
     }
+    if crate::extension::Cast::of_array(from, to).is_some() {
+        return true;
+    }
     if from.array || to.array || catalog_cast(from.base, to.base).is_none() {
         return has_immutable_output(from) && has_immutable_input(to);
     }
@@ -39,6 +42,7 @@ fn has_immutable_input(of: DataType) -> bool {
         of.base,
         Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric | Oid | Xid | Xid8 | Cid | Tid | PgLsn | PgSnapshot | TxidSnapshot
             | Text | Varchar | Bpchar | Name | InternalChar | Citext | Refcursor | Bytea | Bit | Varbit | Uuid
+            | Vector | Halfvec | Sparsevec
             | Json | Jsonb | Jsonpath | Hstore | Tsvector | Tsquery | Ltree | Lquery | Ltxtquery
             | Inet | Cidr | Macaddr | Macaddr8 | Int2Vector | OidVector
     )

@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::custom;
 use crate::extension::{self, ExtensionType};
 use crate::functions::EvalContext;
-use crate::functions::extensions::{extension_of_base, extension_of_type};
+use crate::functions::extensions::{extension_of_base, extension_of_type, vector};
 use crate::{BaseType, DataType, DomainScope, IntervalFields};
 
 /// Type categories as in `pg_type.typcategory`.
@@ -186,6 +186,9 @@ extensions {
     Ltree extension::ltree::LTREE,
     Lquery extension::ltree::LQUERY,
     Ltxtquery extension::ltree::LTXTQUERY,
+    Vector vector::VECTOR,
+    Halfvec vector::HALFVEC,
+    Sparsevec vector::SPARSEVEC,
 }}
 
 /// Properties common to all user-defined types of a kind; their names stand in the catalog.
@@ -347,11 +350,7 @@ impl DataType {
     /// The name as messages show it: `format_type` without modifier.
     pub fn name(self, context: &EvalContext) -> String {
         if self.custom == 0 {
-            let qualifier = self.extension().and_then(|extension| {
-                context.types()?.extension_qualifier(extension, &context.session.system_information().search_path())
-            });
-            let name = self.builtin_name();
-            return qualifier.map(|schema| format!("{}.{name}", crate::text::quote_identifier(schema))).unwrap_or(name);
+            return self.with_schema(self.builtin_name(), context);
         }
         let name = context.type_name(self.custom).unwrap_or_else(|| custom::UNKNOWN_TYPE.to_owned());
         if self.array && !self.is_domain() { format!("{name}[]") } else { name }
@@ -359,7 +358,15 @@ impl DataType {
 
     /// The name with modifier, as `format_type(oid, typmod)` prints it.
     pub fn full_name(self, context: &EvalContext) -> String {
-        if self.custom == 0 && self.extension().is_none() { self.builtin_full_name() } else { self.name(context) }
+        if self.custom == 0 { self.with_schema(self.builtin_full_name(), context) } else { self.name(context) }
+    }
+
+    /// The name of a built-in type, with the schema of its extension if the search path does not have that.
+    fn with_schema(self, name: String, context: &EvalContext) -> String {
+        let qualifier = self.extension().and_then(|extension| {
+            context.types()?.extension_qualifier(extension, &context.session.system_information().search_path())
+        });
+        qualifier.map(|schema| format!("{}.{name}", crate::text::quote_identifier(schema))).unwrap_or(name)
     }
 
     /// [`DataType::internal_name`] of the representation: a domain is named as the type beneath it.
@@ -412,8 +419,9 @@ impl DataType {
         let lower = quoted.map_or_else(|| name.trim().to_ascii_lowercase(), str::to_owned);
         let mut text = lower.strip_prefix("pg_catalog.").unwrap_or(&lower).trim();
         // Types of extensions are found in whatever schema these were created.
-        if let Some((_, name)) =
-            text.split_once('.').filter(|(_, name)| extension_of_type(name.trim_end_matches("[]")).is_some())
+        if let Some((_, name)) = text
+            .split_once('.')
+            .filter(|(_, name)| extension_of_type(name.split(['(', '[']).next().unwrap_or(name)).is_some())
         {
             text = name;
         }

@@ -108,6 +108,10 @@ pub enum BaseType {
     Ltree = 15_104,
     Lquery = 15_106,
     Ltxtquery = 15_108,
+    /// This and the next two are of the extension vector.
+    Vector = 15_110,
+    Halfvec = 15_112,
+    Sparsevec = 15_114,
     /// Pseudo-type of signatures: the common type of all arguments that stand for it.
     AnyCompatible = 5077,
     /// Pseudo-type of signatures: an array of what [`BaseType::AnyCompatible`] stands for.

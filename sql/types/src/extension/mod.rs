@@ -22,7 +22,8 @@ use alluvium_storage::key::{self, KeyReader, MalformedKey};
 use alluvium_storage::row::ColumnWidth;
 
 use super::cast::CastContext;
-use super::{BaseType, Datum, TypeInfo};
+use super::{BaseType, DataType, Datum, TypeInfo};
+use crate::functions::extensions::EXTENSIONS;
 use crate::functions::{EvalContext, ScalarFunction};
 
 /// The operations of a type. Each `&[u8]` is a value in its stored form, which must never change once it is released.
@@ -97,11 +98,11 @@ pub struct Modifier {
 }
 
 /// A row of `pg_cast`.
-pub struct Cast {
+pub struct Cast<T = BaseType> {
     /// The source type.
-    pub from: BaseType,
+    pub from: T,
     /// The target type.
-    pub to: BaseType,
+    pub to: T,
     /// The weakest context in which it applies.
     pub context: CastContext,
     /// Converts a value that is not NULL.
@@ -113,6 +114,21 @@ impl Cast {
     pub(crate) fn find(from: BaseType, to: BaseType) -> Option<&'static Self> {
         let mut listed = [from, to].into_iter().filter_map(BaseType::extension).flat_map(|found| found.casts);
         listed.find(|cast| cast.from == from && cast.to == to)
+    }
+}
+
+impl Cast<DataType> {
+    /// The casts of all extensions between an array and a type that is none.
+    pub fn of_arrays() -> impl Iterator<Item = &'static Self> {
+        EXTENSIONS.iter().flat_map(|extension| extension.array_casts)
+    }
+
+    /// The one of them between two types.
+    pub(crate) fn of_array(from: DataType, to: DataType) -> Option<&'static Self> {
+        if from.array == to.array || from.extension().or(to.extension()).is_none() {
+            return None;
+        }
+        Self::of_arrays().find(|cast| cast.from.same_type(from) && cast.to.same_type(to))
     }
 }
 

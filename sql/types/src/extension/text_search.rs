@@ -47,7 +47,7 @@ pub static TSQUERY: ExtensionType = ExtensionType {
 
 impl TypeInfo {
     /// The row of a type of variable length that has only one name.
-    pub(super) const fn variable(base: BaseType, name: &'static str, array_oid: u32) -> Self {
+    pub(crate) const fn variable(base: BaseType, name: &'static str, array_oid: u32) -> Self {
         Self { base, name, sql_name: name, length: -1, category: Category::UserDefined, preferred: false, array_oid }
     }
 }

@@ -144,12 +144,14 @@ fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine>
         _ if told => vec![source, 26, 23],
         _ => vec![source],
     };
+    let is_of_extension = oids::extension_of_oid(functions.modifier_input).is_some();
+    let modifier_input = if is_of_extension { format!("{stem}typmod_in") } else { format!("{name}typmodin") };
     let all = [
         (functions.input, format!("{stem}in"), reader(CSTRING), data_type),
         (functions.output, format!("{stem}out"), vec![data_type], CSTRING),
         (functions.receive, format!("{stem}recv"), reader(INTERNAL), data_type),
         (functions.send, format!("{stem}send"), vec![data_type], DataType::BYTEA.oid()),
-        (functions.modifier_input, format!("{name}typmodin"), vec![CSTRING_ARRAY], DataType::INT4.oid()),
+        (functions.modifier_input, modifier_input, vec![CSTRING_ARRAY], DataType::INT4.oid()),
         (functions.modifier_output, format!("{name}typmodout"), vec![DataType::INT4.oid()], CSTRING),
     ];
     let exists = |(oid, ..): &(u32, String, Vec<u32>, u32)| *oid != 0;

@@ -231,6 +231,7 @@ impl<'c> Binder<'c> {
     ) -> Result<Resolved<AggregateRef>> {
         let catalog = &self.context.catalog;
         let Some(function) = resolved.function.as_routine().and_then(|routine| catalog.function(routine.oid)) else {
+            resolved.function.extension().into_iter().for_each(|extension| self.record_extension(pos, extension));
             return Ok(resolved);
         };
         let mode = &function

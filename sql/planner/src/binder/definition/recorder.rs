@@ -98,7 +98,7 @@ pub struct Recorder {
     pub(super) implied: Vec<Dependency>,
     /// The user-defined function or operator that each name means; `None` for a built-in one.
     pub(super) routines: std::cell::RefCell<HashMap<usize, Option<Oid>>>,
-    /// The extensions of built-in operators.
+    /// The extensions of built-in operators and aggregates.
     pub(super) extensions: std::cell::RefCell<HashMap<usize, &'static str>>,
 }
 
@@ -427,7 +427,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes that an operator belongs to an extension.
+    /// Notes that an operator or an aggregate belongs to an extension.
     pub(in crate::binder) fn record_extension(&self, pos: Pos, extension: &'static str) {
         if let Some(recorder) = &self.recorder {
             recorder.extensions.borrow_mut().extend(number(pos).map(|number| (number, extension)));

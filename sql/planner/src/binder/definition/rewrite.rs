@@ -404,7 +404,8 @@ impl VisitorMut for Rewrite<'_> {
         }
         // An alias is in pg_catalog and in an extension: the schema tells which of them is meant.
         let is_alias = EXTENSIONS.iter().any(|extension| extension.aliases.contains(&name.name.as_str()));
-        let is_of_extension = is_alias && name.schema().is_some_and(|schema| schema != "pg_catalog");
+        let is_recorded = number(name.pos).is_some_and(|own| self.recorder.extensions.borrow().contains_key(&own));
+        let is_of_extension = is_recorded || is_alias && name.schema().is_some_and(|schema| schema != "pg_catalog");
         if is_of_extension {
             name.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
         } else if !name.name.starts_with('#') && name.schema() != Some("information_schema") {

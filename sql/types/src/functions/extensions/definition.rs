@@ -1,5 +1,6 @@
 //! [`AvailableExtension`]: the definition of an extension. Visibility, dependencies, system catalogs and dumps are derived from it.
 
+use crate::extension::Cast;
 use crate::functions::{AggregateFunction, ScalarFunction, TableFunction};
 use crate::{BaseType, DataType};
 
@@ -27,6 +28,8 @@ pub struct AvailableExtension {
     pub aggregates: &'static [AggregateFunction],
     /// Its set-returning functions.
     pub table_functions: &'static [TableFunction],
+    /// Its casts between an array and a type that is none. Other casts are listed by its types.
+    pub array_casts: &'static [Cast<DataType>],
     /// The names of functions of `pg_catalog` that its schema has too.
     pub aliases: &'static [&'static str],
     /// Its operator classes.
@@ -132,6 +135,7 @@ impl AvailableExtension {
             functions: &[],
             aggregates: &[],
             table_functions: &[],
+            array_casts: &[],
             aliases: &[],
             operator_classes: &[],
             oids: Oids::NONE,

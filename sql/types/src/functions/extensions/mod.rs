@@ -16,6 +16,7 @@ mod tests;
 pub mod trigram;
 pub mod unaccent;
 mod uuid_ossp;
+pub mod vector;
 
 use std::sync::LazyLock;
 
@@ -40,6 +41,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &plpgsql::EXTENSION,
     &unaccent::EXTENSION,
     &uuid_ossp::EXTENSION,
+    &vector::EXTENSION,
 ];
 
 /// The name of the extension that has a type.

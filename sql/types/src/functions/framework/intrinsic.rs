@@ -5,6 +5,8 @@
 
 use std::cmp::Ordering;
 
+use crate::functions::extensions::vector::Metric;
+
 /// The six comparison operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
@@ -84,8 +86,10 @@ pub enum Intrinsic {
     HasSimilarWord,
     StrictlySimilarWordIn,
     HasStrictlySimilarWord,
-    /// `<->`, named after its meaning for all types but `tsquery`.
+    /// `<->`, named after its meaning for all types but `tsquery`. That of vectors has the next tag.
     Distance,
+    /// A distance operator of the extension `vector`.
+    VectorDistance(Metric),
     /// `@@`
     Matches,
     /// `<<`, named after its meaning for networks, like the next three.
@@ -200,6 +204,9 @@ impl Intrinsic {
 
     /// The symbol of an operator; `None` for a function.
     pub fn symbol(self) -> Option<&'static str> {
+        if let Self::VectorDistance(metric) = self {
+            return Some(metric.symbol());
+        }
         OPERATORS.iter().find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
     }
 
@@ -214,7 +221,7 @@ impl Intrinsic {
         ];
         match self {
             Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
-            Self::Overlaps | Self::Similar | Self::Matches => Some(self),
+            Self::Overlaps | Self::Similar | Self::Matches | Self::VectorDistance(_) => Some(self),
             _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
         }
     }

@@ -8,6 +8,7 @@ use alluvium_base::{memory, supervision};
 use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS, builtin_cost};
 use super::oids;
 use super::routine::UserAggregate;
+use crate::functions::extensions::vector::Metric;
 use crate::functions::{
     AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
     ScalarFunction, TableFunction, Volatility,
@@ -102,8 +103,10 @@ impl<F: Builtin> FunctionRef<F> {
         let Signature { name, operator, args, result, .. } = function.signature();
         let (intrinsic, quick) = match operator {
             true => {
-                let intrinsic = Intrinsic::of_operator(name, result == DataType::BOOL).filter(|_| args.len() == 2);
-                (intrinsic, QUICK_OPERATORS.contains(&name))
+                let distance = args.first().and_then(|left| Metric::of_operator(name, *left));
+                let intrinsic = distance.map(Intrinsic::VectorDistance);
+                let intrinsic = intrinsic.or_else(|| Intrinsic::of_operator(name, result == DataType::BOOL));
+                (intrinsic.filter(|_| args.len() == 2), QUICK_OPERATORS.contains(&name))
             }
             false => {
                 (Intrinsic::of_function(name), F::KIND == FunctionKind::Aggregate || QUICK_FUNCTIONS.contains(&name))

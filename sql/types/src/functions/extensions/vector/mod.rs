@@ -1,0 +1,73 @@
+//! The extension `vector`, with the interface of pgvector 0.8: the types `vector`, `halfvec` and `sparsevec`, and distances
+//! between their values and between bit strings.
+//!
+//! Every element of a value is finite, and a value has at least one dimension. A type modifier is the number of dimensions.
+
+mod aggregates;
+mod casts;
+mod classes;
+mod dense;
+mod distance;
+mod errors;
+mod functions;
+mod kernels;
+mod scanner;
+mod sparse;
+#[cfg(test)]
+mod tests;
+
+use alluvium_base::error::Result;
+use dense::Dense;
+pub(crate) use dense::{HALFVEC, VECTOR};
+pub use distance::Metric;
+pub(crate) use sparse::SPARSEVEC;
+use sparse::Sparse;
+
+use super::{AvailableExtension, Oids};
+use crate::{BaseType, DataType, Datum};
+
+/// The extension `vector`.
+pub static EXTENSION: AvailableExtension = AvailableExtension {
+    trusted: false,
+    types: &[BaseType::Vector, BaseType::Halfvec, BaseType::Sparsevec],
+    functions: functions::GROUPS,
+    aggregates: aggregates::AGGREGATES,
+    array_casts: casts::OF_ARRAYS,
+    operator_classes: classes::CLASSES,
+    oids: Oids {
+        functions: include_str!("functions.txt"),
+        operators: include_str!("operators.txt"),
+        types: "
+            vector vector_in 15200 15201 15202 15203 15204
+            halfvec halfvec_in 15205 15206 15207 15208 15209
+            sparsevec sparsevec_in 15210 15211 15212 15213 15214",
+    },
+    ..AvailableExtension::new("vector", "0.8.1", "vector data type and ivfflat and hnsw access methods")
+};
+
+/// The most dimensions of a `vector` or a `halfvec`, and the most nonzero elements of a `sparsevec`.
+pub const MAX_ELEMENTS: usize = 16_000;
+
+const SINGLE: DataType = DataType::new(BaseType::Vector);
+const HALF: DataType = DataType::new(BaseType::Halfvec);
+const SPARSE: DataType = DataType::new(BaseType::Sparsevec);
+
+/// Replaces `out` with the elements of a `vector`, a `halfvec` or a bit string, whose bits count as 1 and −1. An internal error
+/// for any other value.
+pub fn floats(value: &Datum, out: &mut Vec<f32>) -> Result<()> {
+    out.clear();
+    match value {
+        Datum::Bits(bits) => out.extend(bits.bits().map(|bit| if bit { 1.0 } else { -1.0 })),
+        _ => Dense::of(value)?.append_to(out),
+    }
+    Ok(())
+}
+
+/// The dimensions of a value of one of the three types, or the length of a bit string. An internal error for any other value.
+pub fn dimensions(value: &Datum) -> Result<usize> {
+    match value {
+        Datum::Bits(bits) => Ok(bits.len() as usize),
+        _ if let Some(sparse) = Sparse::of(value) => Ok(sparse.dimensions()),
+        _ => Ok(Dense::of(value)?.dimensions()),
+    }
+}
