@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError};
 
 use super::errors::{check_finite, out_of_range};
-use crate::text::{invalid_input, parse_float4};
+use crate::text::invalid_input;
 
 /// A position in the text of a value.
 pub(super) struct Scanner<'a> {
@@ -63,8 +63,7 @@ impl<'a> Scanner<'a> {
     pub fn element(&mut self) -> Result<(f32, &'a str)> {
         self.skip_spaces();
         let token = self.take_until(|byte| matches!(byte, b',' | b']' | b'}') || is_space(byte));
-        // The second parser is slower, and knows hexadecimal numbers.
-        let element: f32 = token.parse().or_else(|_| parse_float4(token)).map_err(|_| self.malformed())?;
+        let element: f32 = token.parse().map_err(|_| self.malformed())?;
         if element.is_infinite() && token.bytes().any(|byte| byte.is_ascii_digit()) {
             return Err(out_of_range(self.type_name, token));
         }

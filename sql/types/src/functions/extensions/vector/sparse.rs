@@ -159,7 +159,7 @@ fn parse(text: &str) -> Result<Vec<u8>> {
         let at = scanner.integer()? - 1;
         scanner.expect(':')?;
         let (element, token) = scanner.element()?;
-        let mantissa = token.split(['e', 'E', 'p', 'P']).next().unwrap_or_default();
+        let mantissa = token.split(['e', 'E']).next().unwrap_or_default();
         if element != 0.0 {
             elements.push((at, element));
         } else if mantissa.bytes().any(|byte| matches!(byte, b'1'..=b'9')) {
