@@ -17,6 +17,7 @@ const CRATES: &[&str] = &[
     "compute/pagecache",
     "control/backup",
     "sql/base",
+    "sql/vector",
     "sql/syntax",
     "sql/types",
     "sql/catalog",

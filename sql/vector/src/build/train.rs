@@ -1,0 +1,116 @@
+//! The centres of one prefix.
+//!
+//! A sample that fits into memory has too few rows for each cell of a large table. So it only divides the rows into groups, which
+//! are sorted apart and clustered one by one.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::supervision;
+use alluvium_storage::spill::Sorter;
+
+use super::spool::Spool;
+use super::{Output, sorted};
+use crate::cells::{Breadth, Cache, Cells};
+use crate::format::Prefix;
+use crate::format::keys::ROOT;
+use crate::math::{Centre, Means, Points, Random, Target, cluster, kernels};
+
+/// The least rows of a sample, however wide they are.
+const MIN_SAMPLE_ROWS: usize = 64;
+/// The least rows of a sample for each centre.
+const MIN_ROWS_PER_CENTRE: usize = 4;
+/// The memory that centres may take whatever the limit. Beyond it cells get more rows.
+const CENTRE_BYTES: usize = 256 << 20;
+/// The memory of a cell beside its centre and its code.
+const CELL_BYTES: usize = 256;
+/// The passes in which a row may go to any leaf, and not only to those of its group.
+const REFINEMENTS: usize = 1;
+/// The leaves whose centres such a pass compares.
+const REFINEMENT_CELLS: usize = 6;
+
+impl Output {
+    /// The cells of a prefix, without postings of rows.
+    pub(super) fn train(&self, prefix: &Prefix, rows: &Spool) -> Result<Cache> {
+        let (sizes, width, mut random) = (self.index.sizes, self.index.width(), Random::new(0));
+        let capacity = (self.memory_bytes / 2 / (size_of::<f32>() * width)).max(MIN_SAMPLE_ROWS);
+        let sample = rows.sample(capacity, &mut random)?;
+        if rows.len() <= sizes.most_postings {
+            return self.tree_of(prefix, &[sample.mean()]);
+        }
+        let most = self.memory_bytes.max(CENTRE_BYTES) / (width + width / 8 + CELL_BYTES);
+        let count = (rows.len() / sizes.leaf_rows).min(most);
+        let mut centres = if sample.len() == rows.len() {
+            cluster(&sample, count, &mut random)?
+        } else {
+            let groups = count.isqrt().max(2 * rows.len() / capacity).min(capacity / MIN_ROWS_PER_CENTRE);
+            let groups = Points::of_centres(width, &cluster(&sample, groups, &mut random)?);
+            drop(sample);
+            self.cluster_groups(rows, &groups, (count, capacity), &mut random)?
+        };
+        // The sums take four bytes for each dimension.
+        if size_of::<f32>() * width * centres.len() <= self.memory_bytes {
+            for _ in 0..REFINEMENTS {
+                centres = self.refine(prefix, rows, &centres)?;
+            }
+        }
+        self.tree_of(prefix, &centres)
+    }
+
+    /// About `count` centres, from at most `capacity` rows of each group. The rows are sorted as their residuals, in bytes.
+    fn cluster_groups(
+        &self,
+        rows: &Spool,
+        groups: &Points,
+        (count, capacity): (usize, usize),
+        random: &mut Random,
+    ) -> Result<Vec<Centre>> {
+        let (width, mut members) = (self.index.width(), vec![0; groups.len()]);
+        let mut sorter = Sorter::new(self.memory_bytes / 4, self.space.clone());
+        rows.for_each(&mut |_, point| {
+            let (group, _) = groups.nearest(point);
+            members[group] += 1;
+            let residual = Centre::rounded(&kernels::minus(point, 1.0, groups.get(group)));
+            sorter.push(&group.to_be_bytes(), residual.stored()).map_err(SqlError::of_spill)
+        })?;
+        let (mut residuals, mut centres) = (sorted(sorter)?, Vec::new());
+        for (group, members) in members.into_iter().enumerate() {
+            let mut points = Points::with_capacity(width, capacity.min(members));
+            for left in (1..=members).rev() {
+                supervision::poll()?;
+                let stored = residuals.next().map_err(SqlError::of_spill)?;
+                let residual = stored.and_then(|(_, stored)| Centre::decode(stored.to_vec().into(), width));
+                let residual = residual.ok_or_else(|| SqlError::internal("a sorted vector is missing"))?;
+                if random.takes(capacity - points.len(), left) {
+                    points.push(&kernels::minus(&residual.to_vec(), -1.0, groups.get(group)));
+                }
+            }
+            let share = (members * count + rows.len() / 2) / rows.len();
+            centres.extend(cluster(&points, share.min(capacity / MIN_ROWS_PER_CENTRE), random)?);
+        }
+        Ok(centres)
+    }
+
+    /// One pass of k-means over all rows and centres.
+    fn refine(&self, prefix: &Prefix, rows: &Spool, centres: &[Centre]) -> Result<Vec<Centre>> {
+        let (mut cache, mut means) = (self.tree_of(prefix, centres)?, Means::new(self.index.width(), centres.len()));
+        let mut cells = Cells { index: &self.index, statement: None, cache: &mut cache };
+        rows.for_each(&mut |_, point| {
+            let (distance, leaf) = cells.nearest(Target::near(point), 0, REFINEMENT_CELLS, Breadth::Placement)?[0];
+            means.add(point, (leaf.saturating_sub(ROOT + 1) as usize, distance));
+            Ok(())
+        })?;
+        Ok(means.centres())
+    }
+
+    /// Leaves with these centres, numbered in their order after the root. A single one is the root itself.
+    fn tree_of(&self, prefix: &Prefix, centres: &[Centre]) -> Result<Cache> {
+        let mut cache = Cache::new(prefix.clone());
+        let mut cells = Cells { index: &self.index, statement: None, cache: &mut cache };
+        if let [only] = centres {
+            cells.create_root(only);
+        } else {
+            let leaves = centres.iter().map(|centre| cells.create(centre, 0)).collect::<Result<_>>()?;
+            cells.set_root(leaves, 0)?;
+        }
+        Ok(cache)
+    }
+}

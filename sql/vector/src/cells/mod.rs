@@ -1,0 +1,186 @@
+//! The cells of one prefix, behind a write-back cache. Searches, steps and builds all read and change them here.
+
+mod route;
+mod tree;
+
+use std::collections::BTreeSet;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyBatch, Statement};
+use bytes::Bytes;
+use hashbrown::HashMap;
+
+pub(crate) use self::route::Breadth;
+use crate::VectorIndex;
+use crate::format::keys::{self, CENTRE, FIRST_BLOCK, ROOT, STATE, TOTALS};
+use crate::format::{Prefix, Slot, State, Totals, posting};
+use crate::math::Centre;
+
+/// The parts of a prefix's cells that have been read or changed, by cell and part. `None` stands for one that does not exist.
+pub(crate) struct Cache {
+    pub prefix: Prefix,
+    parts: HashMap<(u32, u32), Option<Bytes>>,
+    changed: BTreeSet<(u32, u32)>,
+    read_bytes: usize,
+}
+
+impl Cache {
+    pub(crate) fn new(prefix: Prefix) -> Self {
+        Self { prefix, parts: HashMap::new(), changed: BTreeSet::new(), read_bytes: 0 }
+    }
+
+    /// The approximate memory of the parts that it has read.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.read_bytes
+    }
+
+    /// The keys and values of the changed parts, ascending. `None` is a deletion.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (Vec<u8>, Option<&Bytes>)> {
+        self.changed.iter().map(|name| (keys::part(&self.prefix, name.0, name.1), self.parts[name].as_ref()))
+    }
+
+    /// Adds the keys that bring a cell's centre, its state and about so many of its blocks into memory.
+    pub(crate) fn name_parts(&self, index: &VectorIndex, cell: u32, blocks: u32, batch: &mut KeyBatch) {
+        // A leaf of the tree holds two blocks or more.
+        let end = (blocks > 0).then_some(u32::MAX);
+        for part in std::iter::once(CENTRE).chain((FIRST_BLOCK + 1..FIRST_BLOCK + blocks).step_by(2)).chain(end) {
+            batch.push(index.tree, &keys::part(&self.prefix, cell, part));
+        }
+    }
+}
+
+/// A [`Cache`] with its source. Without a statement the cache holds all cells, as in a build.
+pub(crate) struct Cells<'a> {
+    pub index: &'a VectorIndex,
+    pub statement: Option<&'a Statement>,
+    pub cache: &'a mut Cache,
+}
+
+impl Cells<'_> {
+    fn part(&mut self, cell: u32, part: u32) -> Result<Option<Bytes>> {
+        if let Some(stored) = self.cache.parts.get(&(cell, part)) {
+            return Ok(stored.clone());
+        }
+        let Some(statement) = self.statement else { return Ok(None) };
+        let stored = statement.get(self.index.tree, &keys::part(&self.cache.prefix, cell, part))?;
+        self.cache.read_bytes += size_of::<((u32, u32), Bytes)>() + stored.as_ref().map_or(0, Bytes::len);
+        self.cache.parts.insert((cell, part), stored.clone());
+        Ok(stored)
+    }
+
+    fn set_part(&mut self, cell: u32, part: u32, stored: Option<Bytes>) {
+        self.cache.parts.insert((cell, part), stored);
+        self.cache.changed.insert((cell, part));
+    }
+
+    /// Reads ahead for the cells whose centres have not been read, with so many blocks of each.
+    fn load(&self, cells: impl Iterator<Item = u32>, blocks: u32) -> Result<()> {
+        let Some(statement) = self.statement else { return Ok(()) };
+        let mut batch = KeyBatch::default();
+        for cell in cells.filter(|cell| !self.cache.parts.contains_key(&(*cell, CENTRE))) {
+            self.cache.name_parts(self.index, cell, blocks, &mut batch);
+        }
+        statement.load(&batch)
+    }
+
+    pub(crate) fn centre(&mut self, cell: u32) -> Result<Centre> {
+        let centre = self.part(cell, CENTRE)?.and_then(|stored| Centre::decode(stored, self.index.width()));
+        centre.ok_or_else(|| self.index.damaged("centre"))
+    }
+
+    /// The state of a cell, if it exists.
+    pub(crate) fn find_state(&mut self, cell: u32) -> Result<Option<State>> {
+        let stored = self.part(cell, STATE)?;
+        stored.map(|stored| State::decode(&stored).ok_or_else(|| self.index.damaged("cell"))).transpose()
+    }
+
+    pub(crate) fn state(&mut self, cell: u32) -> Result<State> {
+        self.find_state(cell)?.ok_or_else(|| self.index.damaged("cell"))
+    }
+
+    /// Changes the state of a cell.
+    pub(crate) fn update<T>(&mut self, cell: u32, change: impl FnOnce(&mut State) -> T) -> Result<T> {
+        let mut state = self.state(cell)?;
+        let result = change(&mut state);
+        self.set_part(cell, STATE, Some(state.encode().into()));
+        Ok(result)
+    }
+
+    pub(crate) fn totals(&mut self) -> Result<Totals> {
+        let totals = self.part(TOTALS, 0)?.map_or(Some(Totals::default()), |stored| Totals::decode(&stored));
+        totals.ok_or_else(|| self.index.damaged("count of cells"))
+    }
+
+    fn block(&mut self, slot: Slot) -> Result<Bytes> {
+        self.part(slot.cell, slot.part)?.ok_or_else(|| self.index.damaged("block"))
+    }
+
+    /// All blocks of a cell.
+    fn blocks(&mut self, cell: u32) -> Result<Vec<Bytes>> {
+        let state = self.state(cell)?;
+        if let Some(statement) = self.statement {
+            let mut batch = KeyBatch::default();
+            for part in state.blocks().step_by(2).filter(|part| !self.cache.parts.contains_key(&(cell, *part))) {
+                batch.push(self.index.tree, &keys::part(&self.cache.prefix, cell, part));
+            }
+            statement.load(&batch)?;
+        }
+        state.blocks().map(|part| self.block(Slot { cell, part })).collect()
+    }
+
+    /// The keys of a cell's postings, ascending.
+    pub(crate) fn members(&mut self, cell: u32) -> Result<Vec<Bytes>> {
+        let mut members = Vec::new();
+        for block in self.blocks(cell)? {
+            let postings = posting::list(&block, self.index.width()).ok_or_else(|| self.index.damaged("block"))?;
+            members.extend(postings.into_iter().map(|(key, _)| block.slice_ref(key)));
+        }
+        members.sort_unstable();
+        Ok(members)
+    }
+
+    /// The posting that a point would have in a cell.
+    pub(crate) fn encode(&mut self, cell: u32, key: &[u8], point: &[f32]) -> Result<Vec<u8>> {
+        Ok(posting::encode(key, point, &self.centre(cell)?.to_vec()))
+    }
+
+    /// Whether a block has the posting of exactly this point for a key.
+    pub(crate) fn has_posting(&mut self, slot: Slot, key: &[u8], point: &[f32]) -> Result<bool> {
+        let block = self.part(slot.cell, slot.part)?.unwrap_or_default();
+        let Some(range) = posting::find(&block, key, self.index.width()) else { return Ok(false) };
+        Ok(block[range] == self.encode(slot.cell, key, point)?)
+    }
+
+    pub(crate) fn add(&mut self, cell: u32, posting: &[u8]) -> Result<Slot> {
+        let (part, is_first) = self.update(cell, |state| {
+            let part = state.add(posting.len());
+            (part, state.fills[(part - FIRST_BLOCK) as usize] as usize == posting.len())
+        })?;
+        let slot = Slot { cell, part };
+        let before = if is_first { Bytes::new() } else { self.block(slot)? };
+        self.set_part(cell, part, Some([&before, posting].concat().into()));
+        Ok(slot)
+    }
+
+    pub(crate) fn remove(&mut self, slot: Slot, key: &[u8]) -> Result<()> {
+        let block = self.block(slot)?;
+        let range = posting::find(&block, key, self.index.width()).ok_or_else(|| self.index.damaged("posting"))?;
+        self.update(slot.cell, |state| state.remove(slot.part, range.len()))?
+            .ok_or_else(|| self.index.damaged("cell"))?;
+        let rest = [&block[..range.start], &block[range.end..]].concat();
+        self.set_part(slot.cell, slot.part, (!rest.is_empty()).then(|| rest.into()));
+        Ok(())
+    }
+
+    /// The cells whose states have changed, and that still exist.
+    pub(crate) fn changed_cells(&self) -> Vec<u32> {
+        let states = self.cache.changed.iter().filter(|name| name.1 == STATE && self.cache.parts[*name].is_some());
+        states.map(|(cell, _)| *cell).collect()
+    }
+
+    /// Whether a cell must split, or is a leaf that must dissolve.
+    pub(crate) fn is_due(&mut self, cell: u32) -> Result<bool> {
+        let Some(State { level, postings, limit, .. }) = self.find_state(cell)? else { return Ok(false) };
+        Ok(postings > limit || level == 0 && cell != ROOT && postings < self.index.sizes.least_postings)
+    }
+}

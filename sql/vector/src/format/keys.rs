@@ -1,0 +1,160 @@
+//! The keys of an index. The first byte is the [`Kind`].
+
+use alluvium_base::store::KeyRange;
+use sha2::{Digest, Sha256};
+
+use super::Loose;
+use super::reader::Reader;
+
+/// The longest prefix that is stored as it is.
+const MAX_PREFIX_BYTES: usize = 64;
+/// The longest row key that is part of a key as it is.
+const MAX_ROW_KEY_BYTES: usize = 256;
+/// The first byte of a prefix or row key that is stored as its SHA-256.
+const HASHED: u8 = 0xFF;
+const HASH_BYTES: usize = 32;
+
+/// The number under which a prefix has its [`Totals`](super::Totals). It is no cell.
+pub(crate) const TOTALS: u32 = 0;
+/// The number of a prefix's root.
+pub(crate) const ROOT: u32 = 1;
+
+/// The parts of a cell: its centre, its [`State`](super::State), and then its blocks of postings.
+pub(crate) const CENTRE: u32 = 0;
+pub(crate) const STATE: u32 = 1;
+pub(crate) const FIRST_BLOCK: u32 = 2;
+
+/// The key of the [`Header`](super::Header), and the name of the lock of steps.
+pub(crate) const HEADER: &[u8] = &[Kind::Header as u8];
+
+/// The kinds of entry, in the order of their keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Header = 0,
+    /// `number`: a centre for the codes of pending entries.
+    Anchor = 1,
+    /// `prefix · cell`: a cell that may have to split or dissolve.
+    Due = 2,
+    /// `prefix · cell · part`.
+    Cell = 3,
+    /// `prefix · loose · row`: a row without a code.
+    Loose = 4,
+    /// `row`: its [`Place`](super::Place).
+    Place = 5,
+    /// Seven bytes of a number: a [`Pending`](super::Pending) entry.
+    Pending = 0xFF,
+}
+
+impl Kind {
+    /// All its keys.
+    pub(crate) fn range(self) -> KeyRange {
+        KeyRange::prefix(vec![self as u8].into())
+    }
+}
+
+/// The leading columns of a row in their stored form: the length and the bytes, or a hash. None is the beginning of another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Prefix(Vec<u8>);
+
+impl Prefix {
+    pub(crate) fn of(columns: &[u8]) -> Self {
+        Self(match columns.len() {
+            length @ ..=MAX_PREFIX_BYTES => [&[length as u8], columns].concat(),
+            _ => [&[HASHED], &Sha256::digest(columns)[..]].concat(),
+        })
+    }
+
+    pub(crate) fn from_stored(stored: &[u8]) -> Self {
+        Self(stored.to_vec())
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The length of a stored form that begins with this byte.
+    pub(super) fn stored_bytes(first: u8) -> Option<usize> {
+        match usize::from(first) {
+            length @ ..=MAX_PREFIX_BYTES => Some(1 + length),
+            _ => (first == HASHED).then_some(1 + HASH_BYTES),
+        }
+    }
+}
+
+pub(crate) fn anchor(number: u32) -> Vec<u8> {
+    [&[Kind::Anchor as u8], &number.to_be_bytes()[..]].concat()
+}
+
+pub(crate) fn split_anchor(key: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(key.get(1..)?.try_into().ok()?))
+}
+
+pub(crate) fn due(prefix: &Prefix, cell: u32) -> Vec<u8> {
+    [&[Kind::Due as u8], prefix.as_bytes(), &cell.to_be_bytes()].concat()
+}
+
+pub(crate) fn split_due(key: &[u8]) -> Option<(Prefix, u32)> {
+    let mut reader = Reader(key.get(1..)?);
+    let fields = (Prefix::from_stored(reader.prefix()?), reader.ordered()?);
+    reader.end(fields)
+}
+
+pub(crate) fn part(prefix: &Prefix, cell: u32, part: u32) -> Vec<u8> {
+    [&[Kind::Cell as u8], prefix.as_bytes(), &cell.to_be_bytes(), &part.to_be_bytes()].concat()
+}
+
+/// The prefix, cell and part.
+pub(crate) fn split_part(key: &[u8]) -> Option<(Prefix, u32, u32)> {
+    let mut reader = Reader(key.get(1..)?);
+    let fields = (Prefix::from_stored(reader.prefix()?), reader.ordered()?, reader.ordered()?);
+    reader.end(fields)
+}
+
+/// The keys of a cell's blocks.
+pub(crate) fn blocks(prefix: &Prefix, cell: u32) -> KeyRange {
+    let end = |number| std::ops::Bound::Included(part(prefix, cell, number).into());
+    KeyRange { lower: end(FIRST_BLOCK), upper: end(u32::MAX) }
+}
+
+/// The beginning of the keys of loose rows.
+pub(crate) fn loose_rows(prefix: &Prefix, loose: Loose) -> Vec<u8> {
+    [&[Kind::Loose as u8], prefix.as_bytes(), &[loose as u8]].concat()
+}
+
+/// The key of a loose row. Its value is the row's key.
+pub(crate) fn loose(prefix: &Prefix, loose: Loose, row: &[u8]) -> Vec<u8> {
+    with_row(loose_rows(prefix, loose), row)
+}
+
+pub(crate) fn place(row: &[u8]) -> Vec<u8> {
+    with_row(vec![Kind::Place as u8], row)
+}
+
+/// The row key in the key of a place; `None` if it is hashed.
+pub(crate) fn split_place(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(&[Kind::Place as u8, 0])
+}
+
+/// Whether a row's key is too long to be part of another key.
+pub(crate) fn is_hashed(row: &[u8]) -> bool {
+    row.len() > MAX_ROW_KEY_BYTES
+}
+
+fn with_row(start: Vec<u8>, row: &[u8]) -> Vec<u8> {
+    if is_hashed(row) {
+        [&start, &[HASHED][..], &Sha256::digest(row)].concat()
+    } else {
+        [&start, &[0][..], row].concat()
+    }
+}
+
+/// The highest byte of the number is ignored, so a counter may go on from an earlier key.
+pub(crate) fn pending(number: u64) -> [u8; 8] {
+    let mut key = number.to_be_bytes();
+    key[0] = Kind::Pending as u8;
+    key
+}
+
+pub(crate) fn split_pending(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(key.try_into().ok()?) & (u64::MAX >> 8))
+}

@@ -1,0 +1,61 @@
+//! [`KeySet`]: a compact set of row keys.
+
+use std::hash::BuildHasher;
+use std::ops::Range;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+/// Stored keys of rows, one after another in one buffer.
+#[derive(Debug, Default)]
+pub struct KeySet {
+    bytes: Vec<u8>,
+    /// The end of each key in `bytes`.
+    ends: Vec<usize>,
+    /// Positions in `ends`.
+    table: HashTable<usize>,
+    hasher: RandomState,
+}
+
+fn range(ends: &[usize], at: usize) -> Range<usize> {
+    at.checked_sub(1).map_or(0, |before| ends[before])..ends[at]
+}
+
+impl KeySet {
+    /// Adds a key, and returns whether it is new.
+    pub fn insert(&mut self, key: &[u8]) -> bool {
+        if self.contains(key) {
+            return false;
+        }
+        let Self { bytes, ends, table, hasher } = self;
+        bytes.extend_from_slice(key);
+        ends.push(bytes.len());
+        table.insert_unique(hasher.hash_one(key), ends.len() - 1, |at| hasher.hash_one(&bytes[range(ends, *at)]));
+        true
+    }
+
+    /// Whether it has a key.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.table.find(self.hasher.hash_one(key), |at| self.bytes[range(&self.ends, *at)] == *key).is_some()
+    }
+
+    /// The number of keys.
+    pub fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Whether it has no key.
+    pub fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
+    /// The memory that it holds.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes.capacity() + size_of::<usize>() * self.ends.capacity() + self.table.allocation_size()
+    }
+
+    /// The keys in the order in which they were added.
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        (0..self.len()).map(|at| &self.bytes[range(&self.ends, at)])
+    }
+}

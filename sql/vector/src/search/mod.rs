@@ -1,0 +1,233 @@
+//! [`Search`]: the keys of the rows that may be nearest to a vector, in rounds.
+//!
+//! The caller reads the rows, filters and sorts them, and gives the next round its *bound*: the distance of its k-th row so far.
+//! A search returns the rows whose estimates may be within the bound. While there is no bound it goes on through all cells and
+//! then the rows without a distance, so no filter can leave the caller with too few rows.
+
+mod key_set;
+mod pool;
+mod probe;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange, Statement};
+use alluvium_base::supervision;
+
+pub use self::key_set::KeySet;
+use self::pool::Pool;
+use self::probe::Prober;
+use crate::format::{Loose, Prefix, keys};
+use crate::index::Point;
+use crate::{Metric, VectorIndex};
+
+/// The most rows of a round.
+pub(crate) const MAX_ROUND_ROWS: usize = 4096;
+/// The candidates of the first round for each row that is wanted. Later rounds double.
+const FIRST_ROUND: usize = 4;
+/// The postings that a search without a bound has seen for each row that it has returned.
+const POSTINGS_PER_ROW: usize = 8;
+/// The cells that are probed for each rank of the deepest one with a result, without and with a set of keys.
+const REACH: f64 = 1.5;
+const REACH_WITH_KEYS: f64 = 3.0;
+/// The least memory of a search.
+const MIN_MEMORY_BYTES: usize = 32 << 20;
+
+/// The parameters of a search.
+#[derive(Debug)]
+pub struct Query {
+    /// The vector whose neighbours are wanted. One that is NULL, has no direction under the cosine or the inner product, is huge,
+    /// or has other dimensions selects all rows of the table.
+    pub vector: Option<Vec<f32>>,
+    /// The [prefixes](crate::Value::prefix) to search: a single empty one if the index has no leading columns.
+    pub prefixes: Vec<Vec<u8>>,
+    /// The number of rows that the caller keeps.
+    pub rows: usize,
+    /// The least number of cells to probe in each prefix. It grows with a prefix of more than 50,000 rows.
+    pub least_cells: usize,
+    /// The least share of each prefix's cells to probe, from 0 to 1.
+    pub least_share: f64,
+    /// The only rows that may be returned.
+    pub keys: Option<KeySet>,
+    /// The memory for candidates; at least 32 MB are used. Beyond it the search returns all remaining rows of the table.
+    pub memory_bytes: usize,
+}
+
+/// The work of a search, for EXPLAIN.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Figures {
+    /// Leaves whose postings were estimated.
+    pub cells: u64,
+    /// Postings in those leaves.
+    pub postings: u64,
+    /// Pending entries that were read.
+    pub pending: u64,
+    /// Keys that were returned.
+    pub rows: u64,
+    /// Rounds that returned keys.
+    pub rounds: u64,
+    /// Searches that went on with all rows of the table.
+    pub table_scans: u64,
+}
+
+impl std::ops::AddAssign for Figures {
+    fn add_assign(&mut self, other: Self) {
+        self.cells += other.cells;
+        self.postings += other.postings;
+        self.pending += other.pending;
+        self.rows += other.rows;
+        self.rounds += other.rounds;
+        self.table_scans += other.table_scans;
+    }
+}
+
+enum Phase {
+    New,
+    Cells,
+    /// The rows without a distance: the prefixes that are left, and the entries of the current one.
+    Loose(Vec<Prefix>, Option<Box<dyn Cursor>>),
+    /// The rows of the table.
+    Table(Box<dyn Cursor>),
+    Ended,
+}
+
+/// One search. All its rounds must read through the same statement.
+pub struct Search {
+    prober: Prober,
+    /// The length of the vector as it was given.
+    norm: f64,
+    rows: usize,
+    round_rows: usize,
+    phase: Phase,
+}
+
+impl Search {
+    /// A search that has read nothing yet.
+    pub fn new(index: &VectorIndex, query: Query) -> Self {
+        let vector = query.vector.as_deref().filter(|vector| vector.len() == index.dimensions);
+        let norm = vector.map_or(0.0, crate::math::norm);
+        // The order by product does not depend on the vector's length.
+        let point = match (vector, index.metric) {
+            (Some(vector), Metric::InnerProduct) => {
+                (norm > 0.0 && norm.is_finite()).then(|| index.rotate(vector, 1.0 / norm))
+            }
+            (Some(vector), _) => match index.point(vector) {
+                Point::Coded(point) => Some(point),
+                Point::Loose(_) => None,
+            },
+            (None, _) => None,
+        };
+        let (rows, memory_bytes) = (query.rows.max(1), query.memory_bytes.max(MIN_MEMORY_BYTES));
+        let round_rows = rows.saturating_mul(FIRST_ROUND).min(MAX_ROUND_ROWS);
+        let prober = Prober::new(index, point.unwrap_or_default(), Query { memory_bytes, ..query });
+        Self { prober, norm, rows, round_rows, phase: Phase::New }
+    }
+
+    /// The stored keys of the next rows, at most 4,096 and about the nearest first; `None` at the end. No key is returned twice.
+    ///
+    /// `bound` is the greatest distance that is still of use, in the units of the [`Metric`]; infinity or NaN if any row is. It
+    /// must not rise. A key may be that of a row that is gone, or has left the index or the prefixes: the caller rechecks them.
+    pub fn next_round(&mut self, statement: &Statement, bound: f64) -> Result<Option<Vec<Vec<u8>>>> {
+        self.prober.pool.bound = self.score_of(bound);
+        loop {
+            supervision::poll()?;
+            let keys = match self.phase {
+                Phase::New => self.begin(statement)?,
+                Phase::Cells => self.next_of_cells(statement)?,
+                Phase::Loose(..) | Phase::Table(_) => self.next_of_cursor(statement)?,
+                Phase::Ended => return Ok(None),
+            };
+            if !keys.is_empty() {
+                self.prober.figures.rounds += 1;
+                self.prober.figures.rows += keys.len() as u64;
+                self.round_rows = (2 * self.round_rows).min(MAX_ROUND_ROWS);
+                return Ok(Some(keys));
+            }
+        }
+    }
+
+    /// The work so far.
+    pub fn figures(&self) -> Figures {
+        self.prober.figures
+    }
+
+    /// A distance as a score of points, with room for the rounding of the rotation and of the caller's sums.
+    fn score_of(&self, distance: f64) -> f32 {
+        let score = match self.prober.index.metric {
+            Metric::L2 => (distance + 1e-6 * self.norm).max(0.0).powi(2),
+            Metric::InnerProduct => distance / self.norm,
+            Metric::Cosine => 2.0 * distance + 4e-6,
+            Metric::Hamming => 4.0 * distance + 1.0,
+        };
+        if distance.is_nan() || score.is_nan() { f32::INFINITY } else { score as f32 }
+    }
+
+    fn begin(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
+        self.phase = Phase::Cells;
+        if !self.prober.begin(statement)? {
+            self.scan_table(statement)?;
+        }
+        Ok(Vec::new())
+    }
+
+    fn scan_table(&mut self, statement: &Statement) -> Result<()> {
+        self.prober.clear();
+        self.prober.figures.table_scans += 1;
+        self.phase = Phase::Table(statement.scan(self.prober.index.table, KeyRange::ALL, Direction::Forward)?);
+        Ok(())
+    }
+
+    /// The next candidates. Without any, it has probed further cells or changed the phase.
+    fn next_of_cells(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
+        let Self { prober, rows, .. } = self;
+        let Pool { bound, accepted, returned, filter, .. } = &prober.pool;
+        let (is_bounded, reach) = (*bound < f32::INFINITY, if filter.is_some() { REACH_WITH_KEYS } else { REACH });
+        let has_few = *accepted < (POSTINGS_PER_ROW * returned.len()).max(rows.saturating_mul(FIRST_ROUND));
+        if is_bounded || !has_few || prober.is_exhausted() {
+            let keys = prober.pool.take(self.round_rows);
+            if !keys.is_empty() {
+                return Ok(keys);
+            }
+        }
+        let wanted = match is_bounded {
+            true => prober.widened(*rows, reach),
+            false => prober.doubled(),
+        };
+        if wanted.is_empty() {
+            self.phase = if is_bounded { Phase::Ended } else { Phase::Loose(prober.prefixes(), None) };
+        } else if !prober.probe_all(statement, &wanted)? {
+            self.scan_table(statement)?;
+        }
+        Ok(Vec::new())
+    }
+
+    /// The next rows of the table or of the loose ones. Each occurs once there, so they are not remembered.
+    fn next_of_cursor(&mut self, statement: &Statement) -> Result<Vec<Vec<u8>>> {
+        let Prober { pool, index, .. } = &self.prober;
+        let mut keys = Vec::new();
+        while keys.len() < self.round_rows {
+            supervision::poll()?;
+            let key = match &mut self.phase {
+                Phase::Table(rows) => rows.advance()?.then(|| rows.key()),
+                Phase::Loose(prefixes, entries) if pool.bound == f32::INFINITY => {
+                    if entries.as_mut().map_or(Ok(false), |entries| entries.advance())? {
+                        entries.as_ref().map(|entries| entries.value())
+                    } else if let Some(prefix) = prefixes.pop() {
+                        let range = KeyRange::prefix(keys::loose_rows(&prefix, Loose::Last).into());
+                        *entries = Some(statement.scan(index.tree, range, Direction::Forward)?);
+                        continue;
+                    } else {
+                        None
+                    }
+                }
+                _ => None,
+            };
+            let Some(key) = key else {
+                self.phase = Phase::Ended;
+                break;
+            };
+            if pool.wants(key) {
+                keys.push(key.to_vec());
+            }
+        }
+        Ok(keys)
+    }
+}

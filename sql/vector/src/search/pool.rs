@@ -1,0 +1,125 @@
+//! [`Pool`]: the candidates of a search, and the rows that it has returned.
+
+use super::KeySet;
+use crate::math::Estimate;
+
+/// The deviations by which a row's true score may lie below its estimate. About 3 % of the rows right at the bound lie beyond.
+const DEVIATIONS: f32 = 1.9;
+
+/// The cell in which a posting was found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    /// The position of its prefix in the search.
+    pub prefix: u32,
+    /// The number of cells of that prefix that were probed up to and including it.
+    pub rank: u32,
+}
+
+impl Origin {
+    /// The origin of pending and loose rows.
+    pub(super) const NO_CELL: Self = Self { prefix: u32::MAX, rank: 0 };
+}
+
+struct Candidate {
+    score: f32,
+    /// The least score that the row is likely to have.
+    least: f32,
+    origin: Origin,
+    /// Its key in [`Pool::keys`].
+    start: usize,
+    end: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Pool {
+    /// The only rows that are wanted.
+    pub filter: Option<KeySet>,
+    /// The bound, as a score. It never rises.
+    pub bound: f32,
+    /// The postings of cells that have become candidates.
+    pub accepted: usize,
+    pub returned: KeySet,
+    /// The estimates and origins of the returned rows.
+    results: Vec<(f32, Origin)>,
+    candidates: Vec<Candidate>,
+    keys: Vec<u8>,
+}
+
+impl Pool {
+    /// Whether a row passes the filter, and has not been returned.
+    pub(super) fn wants(&self, key: &[u8]) -> bool {
+        self.passes(key) && !self.returned.contains(key)
+    }
+
+    fn passes(&self, key: &[u8]) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.contains(key))
+    }
+
+    /// Adds a row whose score is known to lie between `least` and about `score`.
+    #[inline]
+    pub(super) fn add(&mut self, key: &[u8], (score, least): (f32, f32), origin: Origin) {
+        if least <= self.bound && self.passes(key) {
+            let start = self.keys.len();
+            self.keys.extend_from_slice(key);
+            self.candidates.push(Candidate { score, least, origin, start, end: self.keys.len() });
+            self.accepted += usize::from(origin.rank > 0);
+        }
+    }
+
+    /// Adds the postings of a block.
+    pub(super) fn add_block(&mut self, block: &[u8], estimates: &[Estimate], origin: Origin) {
+        for Estimate { score, error, key } in estimates {
+            self.add(&block[key.clone()], (*score, score - DEVIATIONS * error), origin);
+        }
+    }
+
+    /// At most `count` new rows that may be within the bound, the best first. None only if there are no such rows.
+    pub(super) fn take(&mut self, count: usize) -> Vec<Vec<u8>> {
+        self.candidates.retain(|candidate| candidate.least <= self.bound);
+        let worst_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score).then(b.start.cmp(&a.start));
+        let mut taken = Vec::new();
+        while taken.is_empty() && !self.candidates.is_empty() {
+            let rest = self.candidates.len().saturating_sub(count);
+            self.candidates.select_nth_unstable_by(rest, worst_first);
+            self.candidates[rest..].sort_unstable_by(worst_first);
+            for candidate in self.candidates.drain(rest..).rev() {
+                let key = &self.keys[candidate.start..candidate.end];
+                if self.returned.insert(key) {
+                    self.results.push((candidate.score, candidate.origin));
+                    taken.push(key.to_vec());
+                }
+            }
+        }
+        taken
+    }
+
+    /// For each prefix, the rank of about the deepest cell that has one of the `rows` results; 0 without any.
+    ///
+    /// The caller's filters are not known here. So the results are taken to be a random choice of the returned rows whose
+    /// estimates are within the bound, and the rank is the expected greatest of that choice.
+    pub(super) fn deepest_ranks(&mut self, prefixes: usize, rows: usize) -> Vec<usize> {
+        self.results.retain(|(score, _)| *score <= self.bound);
+        let mut ranks = vec![Vec::new(); prefixes];
+        for (_, origin) in &self.results {
+            if let Some(ranks) = ranks.get_mut(origin.prefix as usize) {
+                ranks.push(origin.rank as usize);
+            }
+        }
+        let deepest = |mut ranks: Vec<usize>| {
+            ranks.sort_unstable();
+            ranks.iter().rev().nth(ranks.len() / rows.saturating_add(1).max(2)).copied().unwrap_or(0)
+        };
+        ranks.into_iter().map(deepest).collect()
+    }
+
+    /// The memory of the candidates and the returned rows.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let lists = size_of_val(&self.candidates[..]) + size_of_val(&self.results[..]);
+        lists + self.keys.len() + self.returned.memory_bytes()
+    }
+
+    /// Forgets all but the returned rows.
+    pub(super) fn clear(&mut self) {
+        (self.candidates, self.results, self.keys) = Default::default();
+    }
+}

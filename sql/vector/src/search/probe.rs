@@ -1,0 +1,219 @@
+//! [`Prober`]: the part of a search that reads the index, and fills the pool of candidates.
+
+use std::collections::btree_map::{BTreeMap, Entry};
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_base::supervision;
+use hashbrown::HashSet;
+
+use super::pool::{Origin, Pool};
+use super::{Figures, Query};
+use crate::cells::{Breadth, Cache, Cells};
+use crate::format::keys::{self, Kind, ROOT, TOTALS};
+use crate::format::{Loose, Pending, Prefix};
+use crate::math::{Estimator, Target};
+use crate::{Metric, VectorIndex};
+
+/// The leaves from which the least number of probes grows, with their square root.
+const GROWTH_FROM_LEAVES: f64 = 1024.0;
+/// The prefixes whose roots are read ahead together.
+const ROOTS_AHEAD: usize = 64;
+
+/// The progress within one prefix.
+struct Branch {
+    cache: Cache,
+    probed: HashSet<u32>,
+    /// Whether all its leaves have been probed.
+    is_exhausted: bool,
+}
+
+pub(super) struct Prober {
+    pub index: VectorIndex,
+    pub pool: Pool,
+    pub figures: Figures,
+    /// Empty if the vector has no point.
+    point: Vec<f32>,
+    /// By prefix, ascending.
+    branches: Vec<Branch>,
+    least_cells: usize,
+    least_share: f64,
+    memory_bytes: usize,
+    /// The memory of the branches' caches.
+    cached_bytes: usize,
+}
+
+impl Prober {
+    pub(super) fn new(index: &VectorIndex, point: Vec<f32>, query: Query) -> Self {
+        let Query { prefixes, least_cells, least_share, keys, memory_bytes, .. } = query;
+        let mut prefixes: Vec<Prefix> = prefixes.iter().map(|prefix| Prefix::of(prefix)).collect();
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        let branch = |prefix| Branch { cache: Cache::new(prefix), probed: HashSet::new(), is_exhausted: false };
+        let branches = prefixes.into_iter().map(branch).collect();
+        let mut pool = Pool::default();
+        pool.filter = keys;
+        let (index, figures) = (index.clone(), Figures::default());
+        Self { index, pool, figures, point, branches, least_cells, least_share, memory_bytes, cached_bytes: 0 }
+    }
+
+    pub(super) fn prefixes(&self) -> Vec<Prefix> {
+        self.branches.iter().map(|branch| branch.cache.prefix.clone()).collect()
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.branches.iter().all(|branch| branch.is_exhausted)
+    }
+
+    /// Frees all but the set of returned rows.
+    pub(super) fn clear(&mut self) {
+        self.pool.clear();
+        self.branches.clear();
+    }
+
+    fn has_room(&self) -> bool {
+        self.pool.memory_bytes() + self.cached_bytes <= self.memory_bytes
+    }
+
+    /// Reads the pending rows, the huge ones, and the first cells. False if the index cannot serve the search, or not in its memory.
+    pub(super) fn begin(&mut self, statement: &Statement) -> Result<bool> {
+        if self.point.is_empty() {
+            return Ok(false);
+        }
+        self.load_beginning(statement)?;
+        self.index.header(statement)?;
+        if !self.read_pending(statement)? {
+            return Ok(false);
+        }
+        for at in 0..self.branches.len() {
+            let mut cells =
+                Cells { index: &self.index, statement: Some(statement), cache: &mut self.branches[at].cache };
+            let leaves = f64::from(cells.totals()?.leaves);
+            let grown = self.least_cells as f64 * (leaves / GROWTH_FROM_LEAVES).max(1.0).sqrt();
+            let count = (grown.max(self.least_share * leaves).ceil() as usize).max(1);
+            if !(self.read_huge(statement, at)? && self.probe(statement, at, count)?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn load_beginning(&self, statement: &Statement) -> Result<()> {
+        let (mut batch, tree) = (KeyBatch::default(), self.index.tree);
+        for key in [keys::HEADER, &keys::anchor(u32::MAX), &keys::pending(0), &keys::pending(u64::MAX)] {
+            batch.push(tree, key);
+        }
+        for Branch { cache, .. } in self.branches.iter().take(ROOTS_AHEAD) {
+            batch.push(tree, &keys::part(&cache.prefix, TOTALS, 0));
+            batch.push(tree, &keys::loose_rows(&cache.prefix, Loose::First));
+            cache.name_parts(&self.index, ROOT, 2, &mut batch);
+        }
+        statement.load(&batch)
+    }
+
+    fn read_pending(&mut self, statement: &Statement) -> Result<bool> {
+        let target = Target { point: &self.point, is_product: self.index.metric == Metric::InnerProduct };
+        let is_searched =
+            |prefix: &[u8]| self.branches.binary_search_by(|branch| branch.cache.prefix.as_bytes().cmp(prefix)).is_ok();
+        let (mut estimators, mut estimates) = (BTreeMap::new(), Vec::new());
+        let mut entries = statement.scan(self.index.tree, Kind::Pending.range(), Direction::Forward)?;
+        while entries.advance()? {
+            supervision::poll()?;
+            if entries.value().is_empty() {
+                continue;
+            }
+            self.figures.pending += 1;
+            let damaged = || self.index.damaged("pending entry");
+            match Pending::decode(entries.value(), self.index.width()).ok_or_else(damaged)? {
+                Pending::Loose { prefix, loose, key } if is_searched(prefix) => {
+                    let score = if loose == Loose::First { f32::NEG_INFINITY } else { f32::INFINITY };
+                    self.pool.add(key, (score, score), Origin::NO_CELL);
+                }
+                Pending::Coded { prefix, anchor, posting, .. } if is_searched(prefix) => {
+                    let estimator = match estimators.entry(anchor) {
+                        Entry::Occupied(known) => known.into_mut(),
+                        Entry::Vacant(new) => {
+                            new.insert(Estimator::new(target, &self.index.anchor(statement, anchor)?))
+                        }
+                    };
+                    estimator.estimate(posting, &mut estimates).ok_or_else(damaged)?;
+                    self.pool.add_block(posting, &estimates, Origin::NO_CELL);
+                }
+                _ => {}
+            }
+            if !self.has_room() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_huge(&mut self, statement: &Statement, at: usize) -> Result<bool> {
+        let range = KeyRange::prefix(keys::loose_rows(&self.branches[at].cache.prefix, Loose::First).into());
+        let mut entries = statement.scan(self.index.tree, range, Direction::Forward)?;
+        while self.has_room() && entries.advance()? {
+            supervision::poll()?;
+            self.pool.add(entries.value(), (f32::NEG_INFINITY, f32::NEG_INFINITY), Origin::NO_CELL);
+        }
+        Ok(self.has_room())
+    }
+
+    /// Twice the cells so far, for each branch that has more.
+    pub(super) fn doubled(&self) -> Vec<(usize, usize)> {
+        let open = self.branches.iter().enumerate().filter(|(_, branch)| !branch.is_exhausted);
+        open.map(|(at, branch)| (at, 2 * branch.probed.len())).collect()
+    }
+
+    /// The branches whose results lie so deep that further cells may have more, with their new numbers of cells.
+    pub(super) fn widened(&mut self, rows: usize, reach: f64) -> Vec<(usize, usize)> {
+        let ranks = self.pool.deepest_ranks(self.branches.len(), rows);
+        let widen = |(at, (branch, rank)): (usize, (&Branch, usize))| {
+            let (wanted, probed) = ((reach * rank as f64) as usize, branch.probed.len());
+            (wanted > probed && !branch.is_exhausted).then_some((at, wanted.max(probed + probed / 2)))
+        };
+        self.branches.iter().zip(ranks).enumerate().filter_map(widen).collect()
+    }
+
+    /// [`Prober::probe`] for several branches.
+    pub(super) fn probe_all(&mut self, statement: &Statement, wanted: &[(usize, usize)]) -> Result<bool> {
+        for (at, count) in wanted {
+            if !self.probe(statement, *at, *count)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Probes the nearest `count` leaves of a branch, unless it has already. False if the memory is used up.
+    fn probe(&mut self, statement: &Statement, at: usize, count: usize) -> Result<bool> {
+        let target = Target { point: &self.point, is_product: self.index.metric == Metric::InnerProduct };
+        let Branch { cache, probed, is_exhausted } = &mut self.branches[at];
+        let bytes_before = cache.memory_bytes();
+        let mut cells = Cells { index: &self.index, statement: Some(statement), cache };
+        let leaves = cells.nearest(target, 0, count, Breadth::Search)?;
+        *is_exhausted = leaves.len() < count;
+        self.cached_bytes += cells.cache.memory_bytes() - bytes_before;
+        let (mut centre, mut estimates) = (vec![0.0; self.index.width()], Vec::new());
+        for (_, leaf) in leaves {
+            supervision::poll()?;
+            if !probed.insert(leaf) {
+                continue;
+            }
+            cells.centre(leaf)?.expand(&mut centre);
+            let estimator = Estimator::new(target, &centre);
+            let origin = Origin { prefix: at as u32, rank: probed.len() as u32 };
+            let mut blocks =
+                statement.scan(self.index.tree, keys::blocks(&cells.cache.prefix, leaf), Direction::Forward)?;
+            self.figures.cells += 1;
+            while blocks.advance()? {
+                estimator.estimate(blocks.value(), &mut estimates).ok_or_else(|| self.index.damaged("block"))?;
+                self.pool.add_block(blocks.value(), &estimates, origin);
+                self.figures.postings += estimates.len() as u64;
+                if self.pool.memory_bytes() + self.cached_bytes > self.memory_bytes {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+}

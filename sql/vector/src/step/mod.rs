@@ -1,0 +1,122 @@
+//! Steps: the only writer of cells. One step reshapes a cell that is due, or else moves pending rows into cells.
+//!
+//! A step holds the lock of the header, and reads at a snapshot that has every earlier step. It reads each row as it is in that
+//! snapshot, whatever its pending entry says, and deletes exactly the entries that it has read. A later change of the row has an
+//! entry of its own, so no order of commits loses one.
+
+mod place;
+mod reshape;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Direction, RowLockMode, Statement, StatementMode, Transaction, WaitPolicy};
+use alluvium_base::supervision;
+use bytes::Bytes;
+
+use crate::cells::{Cache, Cells};
+use crate::format::keys::{self, Kind};
+use crate::format::{Header, Prefix};
+use crate::{Rows, VectorIndex};
+
+/// The pending entries that one step takes.
+pub const STEP_ROWS: usize = 256;
+
+/// The pending entries beyond which writers should run steps themselves. Every search reads them all.
+pub const MAX_PENDING_ROWS: usize = 4096;
+
+/// The outcome of a step.
+#[derive(Clone, Debug)]
+pub enum Step {
+    /// Nothing was to be done.
+    Idle,
+    /// Another transaction has run a step, and has not ended. Only with [`WaitPolicy::Skip`].
+    Busy,
+    /// Pending entries were drained.
+    Placed {
+        /// Their number.
+        rows: usize,
+    },
+    /// A cell that was due has been dealt with.
+    Reshaped,
+    /// All pending rows fail, the first one with this error.
+    Stuck(SqlError),
+}
+
+impl Step {
+    /// Whether it changed the index, so that another step may have work.
+    pub fn has_worked(&self) -> bool {
+        matches!(self, Self::Placed { .. } | Self::Reshaped)
+    }
+}
+
+impl VectorIndex {
+    /// Runs one step as a statement of `transaction`, which the caller commits. Other steps are locked out until then; writers and
+    /// searches are not. The caller keeps the table from being dropped. After an error nothing has been written.
+    pub fn step(&self, transaction: &Arc<dyn Transaction>, rows: &mut dyn Rows, wait: WaitPolicy) -> Result<Step> {
+        if !self.tree.is_temporary()
+            && !transaction.begin_query()?.lock_name(self.tree, keys::HEADER, RowLockMode::Exclusive, wait)?
+        {
+            return Ok(Step::Busy);
+        }
+        let statement = transaction.begin(StatementMode::at_newest_of(self.tree))?;
+        let header = self.header(&statement)?;
+        let (caches, writes) = (BTreeMap::new(), BTreeMap::new());
+        let mut stepper = Stepper { index: self, statement: &statement, rows, header, caches, writes };
+        let step = if stepper.reshape()? { Step::Reshaped } else { stepper.drain()? };
+        if step.has_worked() {
+            stepper.write()?;
+        }
+        statement.finish();
+        Ok(step)
+    }
+
+    /// The work for steps, counted up to `most`: pending entries, and cells that are due.
+    pub fn pending(&self, statement: &Statement, most: usize) -> Result<usize> {
+        let mut count = 0;
+        for kind in [Kind::Pending, Kind::Due] {
+            let mut entries = statement.scan(self.tree, kind.range(), Direction::Forward)?;
+            while count < most && entries.advance()? {
+                supervision::poll()?;
+                count += usize::from(kind == Kind::Due || !entries.value().is_empty());
+            }
+        }
+        Ok(count)
+    }
+}
+
+/// One step. Its changes stay in memory until [`Stepper::write`], since a statement does not see its own writes.
+struct Stepper<'a> {
+    index: &'a VectorIndex,
+    statement: &'a Statement,
+    rows: &'a mut dyn Rows,
+    header: Header,
+    caches: BTreeMap<Prefix, Cache>,
+    /// The changes of all keys but those of cells. `None` is a deletion.
+    writes: BTreeMap<Vec<u8>, Option<Bytes>>,
+}
+
+impl Stepper<'_> {
+    fn cells(&mut self, prefix: &Prefix) -> Cells<'_> {
+        let cache = self.caches.entry(prefix.clone()).or_insert_with(|| Cache::new(prefix.clone()));
+        Cells { index: self.index, statement: Some(self.statement), cache }
+    }
+
+    fn mark_due(&mut self, prefix: &Prefix, cell: u32) {
+        self.writes.insert(keys::due(prefix, cell), Some(Bytes::new()));
+    }
+
+    fn write(mut self) -> Result<()> {
+        self.writes.insert(keys::HEADER.to_vec(), Some(self.header.encode(self.index).into()));
+        let parts = self.caches.values().flat_map(Cache::changes).map(|(key, value)| (key, value.cloned()));
+        for (key, value) in parts.chain(self.writes) {
+            supervision::poll()?;
+            match value {
+                Some(value) => self.statement.put(self.index.tree, &key, value)?,
+                None => self.statement.delete(self.index.tree, &key)?,
+            }
+        }
+        Ok(())
+    }
+}
