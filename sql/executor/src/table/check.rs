@@ -64,8 +64,10 @@ pub fn check_table(
             stored.add(cursor.key(), &[]);
         }
         if stored != numbers {
-            let text =
-                format!("{} out-of-line values are stored, but its rows reference {}", stored.entries, numbers.entries);
+            let text = format!(
+                "{} pieces of out-of-line values are stored, but its rows reference {}",
+                stored.entries, numbers.entries
+            );
             found(&table.name, text)?;
         }
     }

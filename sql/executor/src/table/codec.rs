@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, Statement};
-use alluvium_catalog::Table;
+use alluvium_catalog::{LONG_BYTES, Table};
 use alluvium_storage::TreeId;
+use alluvium_storage::page::MAX_INLINE_VALUE_BYTES;
 use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader, RowVersion};
 use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row};
@@ -74,6 +75,30 @@ impl RowCodec {
         out: &mut Vec<u8>,
     ) -> Result<()> {
         assert_eq!(row.len(), self.columns.len(), "a row must have every column of its table");
+        let start = out.len();
+        self.encode_columns(row, kept, sink, encoder, out)?;
+        let excess_bytes = (out.len() - start + RowVersion::BYTES).saturating_sub(MAX_INLINE_VALUE_BYTES);
+        if excess_bytes > 0
+            && let Some(tree) = self.out_of_line
+            && let reader = RowReader::new(&self.layout, &out[start..]).map_err(damaged)?
+            && let Some(long) = OutOfLineValues::of_shortened(&reader, excess_bytes, &self.apart, (tree, sink))?
+        {
+            out.truncate(start);
+            self.encode_columns(row, &long, sink, encoder, out)?;
+        }
+        version.encode(out);
+        Ok(())
+    }
+
+    #[inline]
+    fn encode_columns(
+        &self,
+        row: &[Datum],
+        kept: &OutOfLineValues,
+        sink: &mut dyn OutOfLineSink,
+        encoder: &mut RowEncoder,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
         encoder.begin();
         let mut bytes = 0;
         for (datum, column) in row.iter().zip(&self.columns) {
@@ -100,13 +125,12 @@ impl RowCodec {
                     && out_of_line::is_long(encoder.last_variable_bytes(&self.layout))
                     && let Some(tree) = self.out_of_line
                 {
-                    let stored = out_of_line::put_away(encoder.take_last(), tree, sink)?;
+                    let stored = out_of_line::put_away(encoder.take_last(), LONG_BYTES, tree, sink)?;
                     encoder.push_long(&self.layout, &stored);
                 }
             }
         }
         encoder.finish(out);
-        version.encode(out);
         Ok(())
     }
 
@@ -139,8 +163,8 @@ impl RowCodec {
         let (Some(tree), Ok(reader)) = (self.out_of_line, self.reader(bytes)) else { return 0 };
         let wanted = reader.long_fields().filter(|(column, _)| columns.contains(column));
         let mut pages = 0;
-        for (key, value_pages) in wanted.filter_map(|(_, stored)| out_of_line::place(stored)) {
-            keys.push(tree, &key);
+        for (numbers, value_pages) in wanted.filter_map(|(_, stored)| out_of_line::place(stored)) {
+            numbers.for_each(|number| keys.push(tree, &number.to_be_bytes()));
             pages += value_pages;
         }
         pages

@@ -4,11 +4,14 @@
 //! keeps the value compressed, if it is short then; otherwise the value goes to the table's *tree of long values* under
 //! a number, and the row keeps that number. A query that does not ask for the column reads nothing of it.
 //!
+//! A B-tree gives whole pages to a value that is too long for a leaf. So a value of a few pages at most is cut into *pieces* with
+//! consecutive numbers, which share leaves. For the same reason, shorter values leave a row that would not fit a leaf.
+//!
 //! ```text
-//! row, column marked as long   form u8 · bytes of the value u32 · number u64   (form 0; form 1: as LZ4 block)
-//!                                                               · LZ4 block    (form 2)
+//! row, column marked as long   form u8 · bytes of the value u32 · number u64 · pieces u8, if several   (form 0; form 1: as LZ4 block)
+//!                                                               · LZ4 block                            (form 2)
 //! tree of long values          key    number, u64 big-endian
-//!                              value  the value's bytes in a row (`alluvium_types::codec`), or their LZ4 block
+//!                              value  the value's bytes in a row (`alluvium_types::codec`), or their LZ4 block; or a piece of either
 //! ```
 //!
 //! A value belongs to one version of one row: it is written with it, and deleted in the transaction that deletes the row
@@ -16,17 +19,30 @@
 //! snapshot that has the row has the value. A number is not used again while this process lives: what a number stands
 //! for never changes, whichever version of the tree is read.
 
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{BulkLoader, BulkPush, Statement};
+use alluvium_base::store::{BulkLoader, BulkPush, LeafHint, Statement};
 use alluvium_catalog::LONG_BYTES;
 use alluvium_storage::TreeId;
-use alluvium_storage::row::RowReader;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::row::{Field, RowReader};
 use alluvium_types::Datum;
+use bytes::Bytes;
 
 use super::write_context::WriteContext;
 
-/// Form, length and number.
-const STORED_BYTES: usize = 13;
+/// Form and length.
+const HEAD_BYTES: usize = 5;
+/// The most that a row keeps of a value in the tree: the head, the number and the count of pieces.
+const STORED_BYTES: usize = HEAD_BYTES + 9;
+/// A leaf holds eight pieces, so less than an eighth of it stays empty.
+const PIECE_BYTES: usize = 1000;
+/// A longer value is stored whole, and leaves at most a third of its pages empty.
+const MAX_PIECES: usize = 16;
+/// A shorter value always stays in its row: reading it would cost more than its space is worth.
+const MIN_MOVED_BYTES: usize = 256;
 
 /// Stands in a row for a long value that the statement does not ask for. It is not NULL, and nothing else may be asked
 /// of it.
@@ -44,13 +60,13 @@ enum Form {
 struct Stored<'a> {
     form: Form,
     bytes: usize,
-    /// The number, or the LZ4 block.
+    /// The number with the count of pieces, or the LZ4 block.
     rest: &'a [u8],
 }
 
 impl<'a> Stored<'a> {
     fn parse(stored: &'a [u8]) -> Result<Self> {
-        let (head, rest) = stored.split_first_chunk::<5>().ok_or_else(|| damaged("ends early"))?;
+        let (head, rest) = stored.split_first_chunk::<HEAD_BYTES>().ok_or_else(|| damaged("ends early"))?;
         let form = match head[0] {
             0 => Form::Apart,
             1 => Form::ApartCompressed,
@@ -61,13 +77,17 @@ impl<'a> Stored<'a> {
         Ok(Self { form, bytes, rest })
     }
 
-    /// Its number in the tree; none when it is in the row.
-    fn number(&self) -> Result<Option<u64>> {
+    /// The numbers of its pieces in the tree; none when it is in the row.
+    fn numbers(&self) -> Result<Range<u64>> {
         if self.form == Form::Compressed {
-            return Ok(None);
+            return Ok(0..0);
         }
-        let number = self.rest.try_into().map_err(|_| damaged("has a malformed number"))?;
-        Ok(Some(u64::from_le_bytes(number)))
+        let (first, pieces) = match self.rest.split_first_chunk() {
+            Some((first, [])) => (u64::from_le_bytes(*first), 1),
+            Some((first, &[pieces @ 2..=u8::MAX])) => (u64::from_le_bytes(*first), pieces),
+            _ => return Err(damaged("has a malformed number")),
+        };
+        Ok(first..first.checked_add(pieces.into()).ok_or_else(|| damaged("has a malformed number"))?)
     }
 }
 
@@ -79,45 +99,51 @@ fn damaged(what: &str) -> SqlError {
 /// The bytes of the value that `stored` stands for.
 pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
     let stored = Stored::parse(stored)?;
-    let found;
-    let block = match stored.number()? {
-        None => stored.rest,
-        Some(number) => {
-            let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
-            let key = number.to_be_bytes();
-            // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
-            found = match statement.get(tree, &key)? {
-                Some(value) => value,
-                None => statement.get_latest(tree, &key)?.ok_or_else(|| damaged("is missing"))?,
-            };
-            &found
-        }
+    let decompress = |block: &[u8]| {
+        lz4_flex::block::decompress(block, stored.bytes)
+            .map_err(|error| damaged(&format!("cannot be decompressed: {error}")))
     };
     let value = match stored.form {
-        Form::Apart => block.to_vec(),
-        Form::ApartCompressed | Form::Compressed => lz4_flex::block::decompress(block, stored.bytes)
-            .map_err(|error| damaged(&format!("cannot be decompressed: {error}")))?,
+        Form::Apart => read_pieces(tree, stored.numbers()?, statement)?,
+        Form::ApartCompressed => decompress(&read_pieces(tree, stored.numbers()?, statement)?)?,
+        Form::Compressed => decompress(stored.rest)?,
     };
     if value.len() == stored.bytes { Ok(value) } else { Err(damaged("does not have the length recorded in its row")) }
 }
 
-/// The key of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
-pub(super) fn place(stored: &[u8]) -> Option<([u8; 8], usize)> {
+fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement) -> Result<Vec<u8>> {
+    let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
+    let mut value = Vec::with_capacity((numbers.end - numbers.start) as usize * PIECE_BYTES);
+    let mut hint = LeafHint::default();
+    for key in numbers.map(u64::to_be_bytes) {
+        // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
+        if !statement.get_near(tree, &key, &mut hint, &mut value)? {
+            value.extend_from_slice(&statement.get_latest(tree, &key)?.ok_or_else(|| damaged("is missing"))?);
+        }
+    }
+    Ok(value)
+}
+
+/// The numbers of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
+pub(super) fn place(stored: &[u8]) -> Option<(Range<u64>, usize)> {
     let stored = Stored::parse(stored).ok()?;
-    Some((stored.number().ok()??.to_be_bytes(), 1 + stored.bytes / alluvium_storage::page::PAGE_SIZE_BYTES))
+    let numbers = stored.numbers().ok().filter(|numbers| !numbers.is_empty())?;
+    Some((numbers, 2 + stored.bytes / PAGE_SIZE_BYTES))
 }
 
 /// Takes values that go to a table's tree of long values.
 pub trait OutOfLineSink {
-    /// Writes a value; answers its number.
-    fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64>;
+    /// Writes the pieces of a value under consecutive numbers, and returns the first.
+    fn write(&mut self, tree: TreeId, pieces: Vec<Bytes>) -> Result<u64>;
 }
 
 impl OutOfLineSink for WriteContext<'_> {
-    fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
-        let number = self.row_ids.allocate(self.store, tree)?;
-        self.statement.put(tree, &number.to_be_bytes(), value.into())?;
-        Ok(number)
+    fn write(&mut self, tree: TreeId, pieces: Vec<Bytes>) -> Result<u64> {
+        let first = self.row_ids.allocate_many(self.store, tree, pieces.len() as u64)?;
+        for (number, piece) in (first..).zip(pieces) {
+            self.statement.put(tree, &number.to_be_bytes(), piece)?;
+        }
+        Ok(first)
     }
 }
 
@@ -142,40 +168,62 @@ impl OutOfLineLoader {
 }
 
 impl OutOfLineSink for LoadingOutOfLine<'_> {
-    fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
+    fn write(&mut self, tree: TreeId, pieces: Vec<Bytes>) -> Result<u64> {
         if !self.loader.begun {
             self.loader.begun = true;
             // The store refuses a tree that has been written to.
             self.loader.loader = self.context.statement.bulk_load(tree).ok();
         }
-        let Some(loader) = &mut self.loader.loader else { return self.context.write(tree, value) };
-        let number = self.context.row_ids.allocate(self.context.store, tree)?;
-        match loader.push(&number.to_be_bytes(), &value)? {
-            BulkPush::Added => Ok(number),
-            BulkPush::OutOfOrder => Err(SqlError::internal("out-of-line value IDs are out of order")),
+        let Some(loader) = &mut self.loader.loader else { return self.context.write(tree, pieces) };
+        let first = self.context.row_ids.allocate_many(self.context.store, tree, pieces.len() as u64)?;
+        for (number, piece) in (first..).zip(pieces) {
+            match loader.push(&number.to_be_bytes(), &piece)? {
+                BulkPush::Added => {}
+                BulkPush::OutOfOrder => return Err(SqlError::internal("out-of-line value IDs are out of order")),
+            }
         }
+        Ok(first)
     }
 }
 
-/// Puts a value away if it is long: answers what stands for it in the row.
-pub(super) fn put_away(value: Vec<u8>, tree: TreeId, sink: &mut dyn OutOfLineSink) -> Result<Vec<u8>> {
+/// Compresses a value, and writes it to the tree unless it then has at most `room_bytes`. Returns its in-row form.
+pub(super) fn put_away(
+    value: Vec<u8>,
+    room_bytes: usize,
+    tree: TreeId,
+    sink: &mut dyn OutOfLineSink,
+) -> Result<Vec<u8>> {
     let bytes = value.len();
     let compressed = lz4_flex::block::compress(&value);
-    let mut stored = Vec::with_capacity(STORED_BYTES);
-    let mut begin = |form: Form| {
-        stored.push(form as u8);
-        stored.extend_from_slice(&(bytes as u32).to_le_bytes());
-    };
-    if compressed.len() <= LONG_BYTES {
-        begin(Form::Compressed);
+    if compressed.len() <= room_bytes {
+        let mut stored = head(Form::Compressed, bytes);
         stored.extend_from_slice(&compressed);
-        return Ok(stored);
+        Ok(stored)
+    } else if compressed.len() <= bytes - bytes / 8 {
+        write(head(Form::ApartCompressed, bytes), compressed, tree, sink)
+    } else {
+        // Reading costs less where compressing has gained next to nothing.
+        write(head(Form::Apart, bytes), value, tree, sink)
     }
-    // Reading costs less where compressing has gained next to nothing.
-    let (form, value) =
-        if compressed.len() <= bytes - bytes / 8 { (Form::ApartCompressed, compressed) } else { (Form::Apart, value) };
-    begin(form);
-    stored.extend_from_slice(&sink.write(tree, value)?.to_le_bytes());
+}
+
+fn head(form: Form, bytes: usize) -> Vec<u8> {
+    let mut stored = Vec::with_capacity(STORED_BYTES);
+    stored.push(form as u8);
+    stored.extend_from_slice(&(bytes as u32).to_le_bytes());
+    stored
+}
+
+/// Writes a block to the tree, and completes the head `stored` with its place.
+fn write(mut stored: Vec<u8>, block: Vec<u8>, tree: TreeId, sink: &mut dyn OutOfLineSink) -> Result<Vec<u8>> {
+    let pieces: Vec<Bytes> = if block.len() <= MAX_PIECES * PIECE_BYTES {
+        block.chunks(PIECE_BYTES).map(Bytes::copy_from_slice).collect()
+    } else {
+        vec![block.into()]
+    };
+    let count = pieces.len() as u8;
+    stored.extend_from_slice(&sink.write(tree, pieces)?.to_le_bytes());
+    stored.extend((count > 1).then_some(count));
     Ok(stored)
 }
 
@@ -195,6 +243,47 @@ impl OutOfLineValues {
     /// Those of a row.
     pub(super) fn of(row: &RowReader<'_>) -> Self {
         Self { columns: row.long_fields().map(|(column, stored)| (column, stored.to_vec())).collect() }
+    }
+
+    /// The long values of `row` after it has lost `excess_bytes`. Its longest values leave first, and only those of the columns
+    /// that are `apart`. `None`, with nothing written, if these do not suffice.
+    pub(super) fn of_shortened(
+        row: &RowReader<'_>,
+        mut excess_bytes: usize,
+        apart: &[bool],
+        (tree, sink): (TreeId, &mut dyn OutOfLineSink),
+    ) -> Result<Option<Self>> {
+        let mut movable = Vec::new();
+        for column in (0..apart.len()).filter(|column| apart[*column]) {
+            match row.field(column) {
+                Ok(Field::Value(bytes)) => movable.push((column, bytes, false)),
+                Ok(Field::Long(bytes)) => movable.push((column, bytes, true)),
+                _ => {}
+            }
+        }
+        movable.retain(|(_, bytes, _)| bytes.len() >= MIN_MOVED_BYTES);
+        // The first long value adds a bitmap to the row.
+        excess_bytes += apart.len().div_ceil(8);
+        if movable.iter().map(|(_, bytes, _)| bytes.len() - STORED_BYTES).sum::<usize>() < excess_bytes {
+            return Ok(None);
+        }
+        movable.sort_by_key(|(_, bytes, _)| Reverse(bytes.len()));
+        let mut long = Self::of(row);
+        for (column, bytes, is_compressed) in movable {
+            if excess_bytes == 0 {
+                break;
+            }
+            let stored = if is_compressed {
+                let Stored { bytes, rest, .. } = Stored::parse(bytes)?;
+                write(head(Form::ApartCompressed, bytes), rest.to_vec(), tree, sink)?
+            } else {
+                put_away(bytes.to_vec(), bytes.len().saturating_sub(excess_bytes + HEAD_BYTES), tree, sink)?
+            };
+            excess_bytes = excess_bytes.saturating_sub(bytes.len() - stored.len());
+            long.columns.retain(|(other, _)| *other != column);
+            long.columns.push((column, stored));
+        }
+        Ok(Some(long))
     }
 
     /// Whether there is none.
@@ -219,7 +308,7 @@ impl OutOfLineValues {
 
     /// Numbers in the tree of long values.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
-        self.columns.iter().filter_map(|(_, stored)| Stored::parse(stored).and_then(|stored| stored.number()).ok()?)
+        self.columns.iter().filter_map(|(_, stored)| place(stored)).flat_map(|(numbers, _)| numbers)
     }
 
     /// Deletes the values of the columns that `gone` names.

@@ -23,8 +23,12 @@ pub struct RowIds {
 impl RowIds {
     /// The next free row id of a tree. The first call for a tree reads its greatest key.
     pub fn allocate(&self, store: &dyn Store, tree: TreeId) -> Result<u64> {
-        let counter = self.counter(store, tree)?;
-        Ok(counter.fetch_add(1, Ordering::Relaxed))
+        self.allocate_many(store, tree, 1)
+    }
+
+    /// The first of `count` consecutive free ids.
+    pub(super) fn allocate_many(&self, store: &dyn Store, tree: TreeId, count: u64) -> Result<u64> {
+        Ok(self.counter(store, tree)?.fetch_add(count, Ordering::Relaxed))
     }
 
     /// Lets a tree's ids go on at `next` or later, after a load has chosen ids of its own, which no

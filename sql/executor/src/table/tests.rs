@@ -20,7 +20,7 @@ use super::{RowIds, TableAccess};
 struct Short;
 
 impl OutOfLineSink for Short {
-    fn write(&mut self, _: TreeId, _: Vec<u8>) -> Result<u64> {
+    fn write(&mut self, _: TreeId, _: Vec<Bytes>) -> Result<u64> {
         Err(SqlError::internal("a long value"))
     }
 }
@@ -108,9 +108,9 @@ fn row_ids_go_on_behind_the_last_key() {
 /// The bytes that stand for a long value are a format: see `docs/internals/formats.md`.
 #[test]
 fn long_values_leave_their_rows() {
-    struct Numbered(Vec<Vec<u8>>);
+    struct Numbered(Vec<Vec<Bytes>>);
     impl OutOfLineSink for Numbered {
-        fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
+        fn write(&mut self, tree: TreeId, value: Vec<Bytes>) -> Result<u64> {
             assert_eq!(tree, TreeId(alluvium_storage::PageNo(9)));
             self.0.push(value);
             Ok(0x0102 + self.0.len() as u64)
@@ -129,7 +129,7 @@ fn long_values_leave_their_rows() {
         };
         (0..bytes).map(|_| next()).collect()
     };
-    let values = [noise(3000), [noise(3000), vec![0; 3000]].concat(), vec![7; 3000], noise(2000)];
+    let values = [noise(3000), [noise(3000), vec![0; 3000]].concat(), vec![7; 3000], noise(1900)];
     let datum = |value: &Vec<u8>| Datum::Bytea(value.clone().into());
     let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
     let (mut sink, mut bytes) = (Numbered(Vec::new()), Vec::new());
@@ -138,14 +138,29 @@ fn long_values_leave_their_rows() {
         .encode(&row, RowVersion::FROZEN, &OutOfLineValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes)
         .expect("encodes");
     let found = codec.out_of_line(&bytes).expect("decodes");
-    assert_eq!(found.get(1), Some(&[0, 0xB8, 0x0B, 0, 0, 3, 1, 0, 0, 0, 0, 0, 0][..]));
-    assert_eq!(found.get(2), Some(&[1, 0x70, 0x17, 0, 0, 4, 1, 0, 0, 0, 0, 0, 0][..]));
+    assert_eq!(found.get(1), Some(&[0, 0xB8, 0x0B, 0, 0, 3, 1, 0, 0, 0, 0, 0, 0, 3][..]));
+    assert_eq!(found.get(2), Some(&[1, 0x70, 0x17, 0, 0, 4, 1, 0, 0, 0, 0, 0, 0, 4][..]));
     assert_eq!(found.get(3).map(|stored| &stored[..5]), Some(&[2, 0xB8, 0x0B, 0, 0][..]));
     assert_eq!(found.get(4), None);
-    assert_eq!(sink.0[0], values[0]);
-    assert_eq!(lz4_flex::block::decompress(&sink.0[1], 6000).expect("a block"), values[1]);
+    assert_eq!(sink.0[0].concat(), values[0]);
+    assert_eq!(lz4_flex::block::decompress(&sink.0[1].concat(), 6000).expect("a block"), values[1]);
     // What is kept is written as it stands.
     let mut again = Vec::new();
     codec.encode(&row, RowVersion::FROZEN, &found, &mut Short, &mut RowEncoder::new(), &mut again).expect("encodes");
     assert_eq!(again, bytes);
+
+    // The lengths of the pieces of each value that leaves the row, which then fits a leaf.
+    let mut pieces = |values: [Vec<u8>; 4]| -> Vec<Vec<usize>> {
+        let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
+        (sink.0, bytes) = (Vec::new(), Vec::new());
+        let kept = OutOfLineValues::default();
+        codec.encode(&row, RowVersion::FROZEN, &kept, &mut sink, &mut RowEncoder::new(), &mut bytes).expect("encodes");
+        assert!(bytes.len() <= alluvium_storage::page::MAX_INLINE_VALUE_BYTES, "{}", bytes.len());
+        sink.0.iter().map(|pieces| pieces.iter().map(Bytes::len).collect()).collect()
+    };
+    assert_eq!(pieces([noise(16_000), noise(16_001), vec![], vec![]]), [vec![1000; 16], vec![16_001]]);
+    assert_eq!(pieces([noise(800), noise(1536), noise(10), vec![]]), [[1000, 536]]);
+    assert_eq!(pieces([noise(900), noise(1000), noise(950), noise(700)]), [[1000], [950]]);
+    assert!(pieces([noise(800), vec![7; 1536], vec![], vec![]]).is_empty(), "compressed in the row");
+    assert_eq!(pieces([[noise(1500), vec![0; 3000]].concat(), noise(800), vec![], vec![]]).len(), 1);
 }

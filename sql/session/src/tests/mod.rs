@@ -460,24 +460,32 @@ fn a_plan_in_json_has_the_type_json() {
 fn long_values_go_with_their_rows() {
     let long = "(SELECT string_agg(md5((n * 1000 + i)::text), '') FROM generate_series(1, 99) i)";
     let insert = format!("INSERT INTO doc SELECT n, 'title', {long}, NULL FROM generate_series(1, 5) n");
+    // Neither is long, but together they do not fit a leaf.
+    let both = "INSERT INTO doc SELECT 20, left(body, 1500), right(body, 1200) FROM doc WHERE id = 4";
     let mut session = connect(&server());
+    // A long value has four pieces.
     for (statement, stored) in [
         ("CREATE TABLE doc (id int PRIMARY KEY, title text, body text, other text)", 0),
-        (insert.as_str(), 5),
-        ("UPDATE doc SET title = 'other'", 5),
-        ("UPDATE doc SET id = 10 WHERE id = 5", 5),
-        ("UPDATE doc SET other = body WHERE id = 1", 6),
-        ("UPDATE doc SET body = body || 'x', other = 'short' WHERE id = 1", 5),
-        ("UPDATE doc SET body = NULL WHERE id = 2", 4),
-        ("INSERT INTO doc SELECT 1, title, body FROM doc ON CONFLICT (id) DO NOTHING", 4),
-        ("BEGIN; SAVEPOINT s; DELETE FROM doc; INSERT INTO doc VALUES (2, 'new'); ROLLBACK TO s; COMMIT", 4),
-        ("BEGIN; SAVEPOINT s; UPDATE doc SET other = body; RELEASE s; ROLLBACK", 4),
-        ("DELETE FROM doc WHERE id = 3", 3),
-        ("ALTER TABLE doc DROP COLUMN other", 3),
-        ("ALTER TABLE doc DROP CONSTRAINT doc_pkey", 3),
-        ("ALTER TABLE doc ADD PRIMARY KEY (id)", 3),
-        ("ALTER TABLE doc ALTER body TYPE varchar(9999)", 3),
-        ("ALTER TABLE doc DROP COLUMN body", 3),
+        (insert.as_str(), 20),
+        ("UPDATE doc SET title = 'other'", 20),
+        ("UPDATE doc SET id = 10 WHERE id = 5", 20),
+        ("UPDATE doc SET other = body WHERE id = 1", 24),
+        ("UPDATE doc SET body = body || 'x', other = 'short' WHERE id = 1", 20),
+        ("UPDATE doc SET body = NULL WHERE id = 2", 16),
+        ("INSERT INTO doc SELECT 1, title, body FROM doc ON CONFLICT (id) DO NOTHING", 16),
+        ("BEGIN; SAVEPOINT s; DELETE FROM doc; INSERT INTO doc VALUES (2, 'new'); ROLLBACK TO s; COMMIT", 16),
+        ("BEGIN; SAVEPOINT s; UPDATE doc SET other = body; RELEASE s; ROLLBACK", 16),
+        ("DELETE FROM doc WHERE id = 3", 12),
+        (both, 14),
+        ("UPDATE doc SET other = 'short' WHERE id = 20", 14),
+        ("UPDATE doc SET title = 'short' WHERE id = 20", 12),
+        ("UPDATE doc SET other = body WHERE id = 20", 14),
+        ("DELETE FROM doc WHERE id = 20", 12),
+        ("ALTER TABLE doc DROP COLUMN other", 12),
+        ("ALTER TABLE doc DROP CONSTRAINT doc_pkey", 12),
+        ("ALTER TABLE doc ADD PRIMARY KEY (id)", 12),
+        ("ALTER TABLE doc ALTER body TYPE varchar(9999)", 12),
+        ("ALTER TABLE doc DROP COLUMN body", 12),
         ("UPDATE doc SET title = 'last'", 0),
         ("TRUNCATE doc", 0),
     ] {
@@ -730,7 +738,7 @@ fn indexes_may_be_on_parts_of_dates_but_not_in_a_zone() {
 struct Short;
 
 impl OutOfLineSink for Short {
-    fn write(&mut self, _: alluvium_storage::TreeId, _: Vec<u8>) -> Result<u64> {
+    fn write(&mut self, _: alluvium_storage::TreeId, _: Vec<bytes::Bytes>) -> Result<u64> {
         Err(alluvium_base::error::SqlError::internal("a long value"))
     }
 }
