@@ -5,6 +5,7 @@
 //! only while that is [`Store::catalog_version`], which rises when a commit is *applied*, before its locks
 //! are released. Then the rows that commits have written since are read and applied to it, once they are durable: no
 //! session ever plans with objects that a lost log tail could take back, or whose trees its own snapshot does not hold.
+//! Sessions wait for that, unless the commits have written only statistics.
 //!
 //! **Order for a statement:** take the catalog, plan, lock the tables, take the catalog again (same `Arc`:
 //! go on; else plan anew), and only then begin the statement: its snapshot then holds every object planned with.
@@ -218,6 +219,7 @@ impl CatalogManager {
     }
 
     /// The newest committed catalog of a database. The same `Arc` comes back as long as nothing has changed.
+    /// It may lack statistics that are not durable yet.
     pub fn committed(&self, database: Oid) -> Result<Arc<Catalog>> {
         super::descriptor::derived::drop_if_short();
         let version = self.store.catalog_version();
@@ -225,6 +227,10 @@ impl CatalogManager {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),
             known => known,
         };
+        let version = self.required_version(version);
+        if let Some(known) = known.as_ref().filter(|known| known.version() >= version) {
+            return Ok(Arc::clone(known));
+        }
         // A replica may have to fetch the changed rows. If only statistics are new, one session does, and the others do not wait.
         let _reading = match &known {
             Some(known) if self.store.is_standby() && known.version() >= self.store.schema_version() => {
@@ -249,6 +255,12 @@ impl CatalogManager {
         })
     }
 
+    /// The version that a catalog must have when `applied` is [`Store::catalog_version`]. Automatic ANALYZE commits at any time, and
+    /// must not make readers wait for the log.
+    fn required_version(&self, applied: u64) -> u64 {
+        applied.min(self.store.durable_lsn().0).max(self.store.schema_version())
+    }
+
     /// Ends the changes of a transaction that has committed. Large ones are loaded at once, so that they stay charged.
     pub fn take_over(&self, database: Oid, mut changes: CatalogChanges) {
         let charges = std::mem::take(&mut changes.charges);
@@ -259,10 +271,10 @@ impl CatalogManager {
         }
     }
 
-    /// Whether the newest committed catalog of a database has been read.
-    pub fn is_current(&self, database: Oid) -> bool {
-        let version = self.store.catalog_version();
-        self.cached.read(|cached| cached.get(&database).is_some_and(|catalog| catalog.version() >= version))
+    /// The version of a database's catalog, if [`CatalogManager::committed`] would return it without reading.
+    pub fn version_at_hand(&self, database: Oid) -> Option<u64> {
+        let required = self.required_version(self.store.catalog_version());
+        self.cached.read(|cached| Some(cached.get(&database)?.version())).filter(|version| *version >= required)
     }
 
     /// The catalog as a transaction sees it: the newest committed one with its own changes and temporary objects on top. The
@@ -348,7 +360,7 @@ impl CatalogManager {
                     let value = statement.get(self.store.catalog_tree(), key)?;
                     catalog.apply_row(key, value.as_deref())?;
                 }
-                held = delta.version.0;
+                held = held.max(delta.version.0);
             } else {
                 catalog.catch_up(&statement, &*self.store)?;
             }

@@ -416,12 +416,14 @@ impl SessionContext {
     /// Whether the newest catalog has been read.
     pub(super) fn is_catalog_at_hand(&self) -> bool {
         let version = self.server.store.catalog_version();
-        let is_read =
-            self.catalog_read_at.load(Ordering::Relaxed) == version || self.server.catalogs.is_current(self.database);
-        if is_read {
+        if self.catalog_read_at.load(Ordering::Relaxed) == version {
+            return true;
+        }
+        let at_hand = self.server.catalogs.version_at_hand(self.database);
+        if at_hand >= Some(version) {
             self.catalog_read_at.store(version, Ordering::Relaxed);
         }
-        is_read
+        at_hand.is_some()
     }
 
     /// The catalog, unless it must be read first.

@@ -9,6 +9,7 @@ use alluvium_catalog::relations::analyses::WrittenRows;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
 use alluvium_executor::{Evaluator, SimpleExpr};
+use alluvium_storage::Lsn;
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::analyze_elements::element_statistics;
@@ -64,8 +65,13 @@ impl DdlTransaction<'_> {
         // No row has this key, so a change after the snapshot is no serialization failure.
         let mut key = vec![u8::MAX];
         key.extend_from_slice(&ObjectKey::new(ObjectKind::Statistics, self.context.database, table).encode());
-        let tree = self.context.manager.store().catalog_tree();
-        Ok(self.statement().lock_row(tree, &key, RowLockMode::Exclusive, wait)? != LockedRow::Skipped)
+        let store = self.context.manager.store();
+        if self.statement().lock_row(store.catalog_tree(), &key, RowLockMode::Exclusive, wait)? == LockedRow::Skipped {
+            return Ok(false);
+        }
+        // Catalogs get the statistics of the lock's last holder only when these are durable.
+        store.block_until_durable(Lsn(store.catalog_version()))?;
+        Ok(true)
     }
 }
 

@@ -4,6 +4,7 @@ mod client;
 mod lock_waits;
 #[cfg(target_arch = "x86_64")]
 mod shared_mutexes;
+mod statistics;
 mod temporary;
 
 use std::sync::atomic::{AtomicBool, Ordering};
