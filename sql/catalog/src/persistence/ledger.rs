@@ -4,9 +4,26 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The storage parameter of a table that has a ledger. Dumps keep it, so a restored table can be told from a new one. PostgreSQL refuses
-/// unknown parameters, and this one is its default.
-pub const LEDGER_MARK: &str = "user_catalog_table=false";
+use crate::Table;
+
+/// The option that `pg_attribute` shows for a column of a table that has a ledger. Dumps keep it, so a restored table can be told from
+/// a new one. PostgreSQL refuses unknown options, and storage parameters for partitioned tables. This is a spelling of its default.
+pub(crate) const LEDGER_MARK: &str = "n_distinct_inherited=0.000";
+
+impl Table {
+    /// The position of the column that shows [`LEDGER_MARK`] without storing it. No change of the table can then remove the mark.
+    pub(crate) fn ledger_mark_column(&self) -> Option<usize> {
+        self.ledger?;
+        let is_set = |option: &String| option.starts_with("n_distinct_inherited=");
+        let free = self.live_columns().find(|(_, column)| !column.tuning.options.iter().any(is_set));
+        free.map(|(position, _)| position).filter(|_| !self.stores_ledger_mark())
+    }
+
+    /// Whether the table was restored from the dump of one that had a ledger.
+    pub fn stores_ledger_mark(&self) -> bool {
+        self.live_columns().any(|(_, column)| column.tuning.options.iter().any(|option| option == LEDGER_MARK))
+    }
+}
 
 /// The outcome for a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
-use alluvium_catalog::persistence::ledger::{FileState, LEDGER_MARK, LedgerEntry};
+use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
 use alluvium_catalog::{Oid, Privilege, Table};
 use alluvium_executor::copy::CopyOptions;
 use alluvium_executor::engine::Listing;
@@ -76,13 +76,7 @@ fn require_new(Runner { context, transaction }: &Runner, table: &Table) -> Resul
             .with_hint("Call alluvium_skip_files() with the files that have been loaded, or with an empty array.")
     };
     let catalog = context.catalog()?;
-    // Partitions bear the mark of a partitioned table.
-    let has_lost_ledger = |part: &Table| {
-        part.options.iter().any(|option| option == LEDGER_MARK)
-            && part.ledger.is_none()
-            && !catalog.ancestors(part.oid).iter().any(|above| above.is_partitioned() && above.ledger.is_some())
-    };
-    if has_lost_ledger(table) || catalog.descendants(table.oid).into_iter().map(Arc::as_ref).any(has_lost_ledger) {
+    if table.stores_ledger_mark() {
         return Err(refusal("was restored without its ledger of files"));
     }
     for oid in catalog.descendants(table.oid).into_iter().map(|part| part.oid).chain([table.oid]) {

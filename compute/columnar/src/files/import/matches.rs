@@ -15,7 +15,7 @@ use super::download::failed;
 use crate::execution::part::{Workers, wait};
 
 /// Most files of one statement without NEW_FILES.
-const MAX_FILES: usize = 100_000;
+pub(super) const MAX_FILES: usize = 100_000;
 /// Files of one batch.
 pub(super) const BATCH_FILES: usize = 1000;
 const OPTIONS: MatchOptions =

@@ -334,6 +334,13 @@ fn runs_are_bounded_and_span_batches() {
 }
 
 #[test]
+fn a_pattern_without_new_files_matches_a_bounded_number() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    (0..=matches::MAX_FILES).for_each(|n| bed.put(&format!("in/{n}"), ""));
+    bed.fails("FROM 'store://in/*'", "54000", "");
+}
+
+#[test]
 fn new_files_has_its_refusals_also_without_files() {
     let mut bed = Bed::new("CREATE TABLE t (n int); CREATE ROLE clerk IN ROLE pg_read_server_files");
     bed.fails("TO 'store://a' (NEW_FILES)", "0A000", "");
@@ -363,25 +370,25 @@ fn a_restored_table_does_not_load_its_files_again() {
 
 #[test]
 fn a_restored_staging_table_does_not_load_its_files_again() {
-    let mut bed = Bed::new("CREATE TABLE t (n int)");
-    bed.put("in/a", "1\n");
-    bed.run(LOAD);
-    let options = bed.run("SELECT array_to_string(reloptions, ',') FROM pg_class WHERE relname = 't'").concat();
-    bed.run(&format!("DROP TABLE t; CREATE TABLE t (n int) WITH ({options})"));
-    assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "55000");
-    bed.put("in/b", "2\n");
-    assert_eq!(bed.load_after("SELECT alluvium_skip_files('t', '{store://in/a}')"), "2");
-}
-
-#[test]
-fn a_restored_partitioned_staging_table_does_not_load_its_files_again() {
-    let create = "CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE part PARTITION OF t DEFAULT";
-    let mut bed = Bed::new(create);
-    bed.put("in/a", "1\n");
-    bed.run(LOAD);
-    let options = bed.run("SELECT array_to_string(reloptions, ',') FROM pg_class WHERE relname = 'part'").concat();
-    bed.run(&format!("DROP TABLE t; {create} WITH ({options})"));
-    assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "55000");
+    let partitioned = "PARTITION BY LIST (n); CREATE TABLE part PARTITION OF t DEFAULT";
+    for (rest, change) in [
+        ("", "ALTER TABLE t ADD m int; ALTER TABLE t ALTER n RESET (n_distinct_inherited); ALTER TABLE t DROP n"),
+        (partitioned, "DROP TABLE part; CREATE TABLE later PARTITION OF t DEFAULT"),
+        (partitioned, "DROP TABLE part"),
+    ] {
+        let create = format!("CREATE TABLE t (n int) {rest}");
+        let mut bed = Bed::new(&create);
+        bed.put("in/a", "1\n");
+        bed.run(LOAD);
+        bed.run(change);
+        // As pg_dump reads and writes them.
+        let options = "SELECT array_to_string(attoptions, ', ') FROM pg_attribute WHERE attrelid = 't'::regclass AND attoptions <> '{}'";
+        let options = bed.run(options).concat();
+        bed.run(&format!("DROP TABLE t; {create}; ALTER TABLE ONLY t ALTER COLUMN n SET ({options})"));
+        assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "55000");
+        bed.put("in/b", "2\n");
+        assert_eq!(bed.load_after("SELECT alluvium_skip_files('t', '{store://in/a}')"), "2");
+    }
 }
 
 #[test]
