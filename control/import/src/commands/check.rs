@@ -96,7 +96,8 @@ impl<'a> Check<'a> {
         check.tables()?;
         if options.follows_ddl {
             check.following_ddl()?;
-        } else if applies_as_importer(&mut check.source)?
+        }
+        if applies_as_importer(&mut check.source)?
             && let Some(risk) = risk_of_owners(&mut check.source, &check.plan.trusted_roles)?
         {
             check.add(Level::Warning, "--keep-source-current", &risk);

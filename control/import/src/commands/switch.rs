@@ -87,15 +87,22 @@ pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
     Ok(source.version < 16 || source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?)
 }
 
-/// A message that names the owners of logged tables that are not `trusted`, and would gain the rights of the importing role.
+/// A message that names the owners that are not `trusted`, and would gain the rights of the importing role. The checks, indexes and
+/// triggers of logged tables can reach any routine, operator, domain or view, and the bodies of routines do not record which.
 pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
     let membership = if source.version < 16 { "MEMBER" } else { "SET" };
     let owners = source.names(&with_relations(&format!(
-        "SELECT DISTINCT pg_get_userbyid(relowner) FROM relations
-         WHERE relkind <> 'S' AND relpersistence = 'p' AND NOT pg_has_role(relowner, current_user, '{membership}')"
+        "SELECT DISTINCT pg_get_userbyid(owner) FROM (
+             SELECT relowner, 0::oid FROM relations WHERE relkind <> 'S' AND relpersistence = 'p'
+             UNION ALL SELECT relowner, relnamespace FROM pg_class WHERE relkind = 'v'
+             UNION ALL SELECT proowner, pronamespace FROM pg_proc
+             UNION ALL SELECT oprowner, oprnamespace FROM pg_operator
+             UNION ALL SELECT typowner, typnamespace FROM pg_type WHERE typtype = 'd') objects (owner, schema)
+         WHERE NOT pg_is_other_temp_schema(schema) AND NOT pg_has_role(owner, current_user, '{membership}')"
     )))?;
     let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
-    let risk = "the owners of tables can run code as the importing role at the source";
+    let risk =
+        "the owners of tables, views, routines, operators and domains can run code as the importing role at the source";
     Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
 }
 
@@ -220,7 +227,8 @@ impl Import<'_> {
         let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
             ddl::require_trusted_owners(&mut self.source, &mut self.target, &self.state.plan.trusted_roles)?;
-        } else if runs_as_owner && let Some(risk) = risk_of_owners(&mut self.source, &self.state.plan.trusted_roles)? {
+        }
+        if runs_as_owner && let Some(risk) = risk_of_owners(&mut self.source, &self.state.plan.trusted_roles)? {
             return Err(failure(format!("on the way back, {risk}")));
         }
         let context = self.context;
