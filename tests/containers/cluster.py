@@ -63,8 +63,8 @@ class Cluster:
 
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
-        services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in [*self.services, "secrets"]}
-        for name in ("store", "balancer"):
+        services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in [*self.services, "secrets", "import"]}
+        for name in ("store", "balancer", "import"):
             services[name]["image"] = self.images[name]
         # With the default, two caches would take more room than the bucket.
         for name in ("pages1", "pages2"):
@@ -111,16 +111,20 @@ class Cluster:
 
     def ctl_alone(self, *arguments, options=(), service="control"):
         """`alluvium ctl` in a container of its own, as docs/operations/ctl.md runs it for backups and restores."""
+        return self.run_service(service, "ctl", *arguments, options=options)
+
+    def run_service(self, service, *arguments, options=()):
+        """The standard output of `compose run`, which must succeed."""
         name = f"{self.engine.project}-ctl"
         # Compose over podman can report success for `run --rm` of a command that failed, so the engine is asked for the status.
-        self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, service, "ctl", *arguments)
+        self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, service, *arguments)
         try:
             status = self.engine.call("wait", name)
             said = subprocess.run([self.engine.name, "logs", name], capture_output=True, text=True, check=True)
         finally:
             self.engine.call("rm", "--force", name)
         if status != "0":
-            raise Failure(f"ctl {' '.join(arguments)}: status {status}: {said.stderr.strip()[-2000:]}")
+            raise Failure(f"{service} {' '.join(arguments)}: status {status}: {said.stderr.strip()[-2000:]}")
         return said.stdout.strip()
 
     def health(self, service, path):

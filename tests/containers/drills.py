@@ -10,6 +10,7 @@ import time
 from .backups import backup
 from .cluster import LOG_NODES, Writer
 from .engine import Failure, program, run, succeeds, wait_for
+from .imports import move_in
 from .operations import drop_table, expect, rotation, upgrade
 from .restores import from_dev, restore, second_store, survivor
 
@@ -187,5 +188,5 @@ def full_disk(cluster, options):
 
 
 # Those that spoil the cluster come last, so that the others share one.
-ORDER = [image, admin_ports, branch, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, second_store, from_dev, survivor, backup, full_disk]
+ORDER = [image, admin_ports, branch, move_in, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, second_store, from_dev, survivor, backup, full_disk]
 DRILLS = {drill.__name__.replace("_", "-"): drill for drill in ORDER}

@@ -12,6 +12,7 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 DOCKERFILE = REPOSITORY / "deploy/Dockerfile"
+IMPORT_DOCKERFILE = REPOSITORY / "deploy/Dockerfile.import"
 COMPOSE_FILE = REPOSITORY / "deploy/compose/compose.yaml"
 CLONE_NEWNS, CLONE_NEWNET = 0x2_0000, 0x4000_0000
 
@@ -156,7 +157,7 @@ class Engine:
         wait_for("podman's socket", socket.exists)
 
     def prepare_images(self, binary, old_binary, pull):
-        """Returns the names of the images `alluvium`, `old`, `build`, `store` and `balancer`."""
+        """Returns the names of the images `alluvium`, `old`, `build`, `store`, `balancer`, `postgres` and `import`."""
 
         def is_available(image):
             return succeeds(self.name, "image", "inspect", image) or pull and succeeds(self.name, "pull", image)
@@ -173,6 +174,12 @@ class Engine:
                 images[service] = self.stand_in(service, {name: program(name)}, settings)
         images["alluvium"], images["build"] = self.build("alluvium", binary, images["build"])
         images["old"] = self.build("old", old_binary, images["build"])[0] if old_binary else images["alluvium"]
+        images["postgres"] = re.search(r"^ARG POSTGRES_IMAGE=(.+)", IMPORT_DOCKERFILE.read_text(), re.MULTILINE)[1]
+        if not is_available(images["postgres"]):
+            print(f"stand-in: {images['postgres']} is not available; using this machine's PostgreSQL 15")
+            images["postgres"] = self.postgres_stand_in()
+        arguments = {"ALLUVIUM_IMAGE": images["alluvium"], "POSTGRES_IMAGE": images["postgres"]}
+        images["import"] = self.build_file("import", IMPORT_DOCKERFILE, IMPORT_DOCKERFILE.parent, arguments)
         return images
 
     def build(self, name, binary, build_image):
@@ -187,19 +194,35 @@ class Engine:
             cargo.chmod(0o755)
             tools = {tool: program(tool) for tool in BUILD_TOOLS}
             build_image = self.stand_in(f"{name}-build", {**tools, "cargo": cargo, "alluvium": binary.resolve()}, [])
+        return self.build_file(name, DOCKERFILE, context, {"BUILD_IMAGE": build_image}), build_image
+
+    def build_file(self, name, dockerfile, context, arguments):
+        """Builds a Dockerfile, and returns the name of the image."""
         image = self.tag(name)
-        options = ["--file", DOCKERFILE, "--tag", image, "--build-arg", f"BUILD_IMAGE={build_image}"]
+        options = ["--file", dockerfile, "--tag", image, *(f"--build-arg={key}={value}" for key, value in arguments.items())]
         if self.name == "podman":
             # The OCI format has no HEALTHCHECK.
             options += ["--format=docker", "--isolation=chroot", "--layers=false", *(f"--ulimit={limit}" for limit in self.limits)]
         self.call("build", *options, context, timeout=4 * 3600)
-        return image, build_image
+        return image
 
     def tag(self, name):
         """A name for an image that is removed at the end."""
         tag = f"localhost/{self.project}/{name}"
         self.cleanup.callback(succeeds, self.name, "rmi", tag)
         return tag
+
+    def postgres_stand_in(self):
+        """An image of this machine's PostgreSQL 15, with the role `postgres` of the published one."""
+        root, home = self.directory / "postgres", Path("/usr/lib/postgresql/15")
+        for tree in (home / "lib", Path("/usr/share/postgresql/15"), Path("/usr/share/zoneinfo")):
+            shutil.copytree(tree, root / tree.relative_to("/"), symlinks=True, ignore=shutil.ignore_patterns("bitcode"))
+        (root / "etc").mkdir()
+        (root / "etc/passwd").write_text("postgres:x:999:999::/tmp:/bin/sh\n")
+        # The server finds its other files relative to its own path.
+        programs = {f"..{path}": path for path in (home / "bin").iterdir()}
+        programs |= {"sh": program("sh"), f"..{home}/lib/libpqwalreceiver.so": home / "lib/libpqwalreceiver.so"}
+        return self.stand_in("postgres", programs, [f"ENV PATH=/bin:{home}/bin"])
 
     def stand_in(self, name, programs, settings):
         """Imports an image that consists of this machine's `programs`, their libraries and the trusted certificates."""
@@ -212,6 +235,7 @@ class Engine:
         for path in files:
             install(path, root / path.lstrip("/"))
         (root / "tmp").mkdir(exist_ok=True)
+        (root / "tmp").chmod(0o1777)
         run("tar", "--create", "--file", archive, "--directory", root, ".")
         tag = self.tag(name)
         self.call("import", *(f"--change={setting}" for setting in ["ENV PATH=/bin", *settings]), archive, tag)
