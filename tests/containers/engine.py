@@ -201,8 +201,9 @@ class Engine:
         image = self.tag(name)
         options = ["--file", dockerfile, "--tag", image, *(f"--build-arg={key}={value}" for key, value in arguments.items())]
         if self.name == "podman":
-            # The OCI format has no HEALTHCHECK.
-            options += ["--format=docker", "--isolation=chroot", "--layers=false", *(f"--ulimit={limit}" for limit in self.limits)]
+            # The OCI format has no HEALTHCHECK. Without layers, podman 4 removes the image that an empty stage names.
+            layers = f"--layers={str(dockerfile == IMPORT_DOCKERFILE).lower()}"
+            options += ["--format=docker", "--isolation=chroot", layers, *(f"--ulimit={limit}" for limit in self.limits)]
         self.call("build", *options, context, timeout=4 * 3600)
         return image
 
