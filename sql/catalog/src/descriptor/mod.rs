@@ -451,10 +451,10 @@ impl Index {
         shown.unwrap_or_else(|_| self.attribute_name(table, column))
     }
 
-    /// Name of one of its columns as `pg_attribute` has it: an expression is called after its function.
+    /// Name of one of its columns as `pg_attribute` has it: an expression is called after its function or the operand of its cast.
     pub fn attribute_name(&self, table: &Table, column: &IndexColumn) -> String {
         let Some(number) = column.expression() else { return table.columns[column.column].name.clone() };
-        self.expressions[number].definition.called_function().unwrap_or_else(|| "expr".to_owned())
+        self.expressions[number].definition.attribute_name(table).unwrap_or_else(|| "expr".to_owned())
     }
 
     /// Whether no two rows of the table have the same values in its columns, which are all columns of the table.

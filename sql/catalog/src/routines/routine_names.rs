@@ -58,14 +58,31 @@ impl Catalog {
 
     /// The name and the argument types of any function, as `regprocedure` shows them.
     pub fn function_signature(&self, oid: Oid, search_path: &[String]) -> Option<String> {
-        let Some(function) = self.function(oid) else { return system::function_signature(oid) };
+        let Some(function) = self.function(oid) else {
+            let Some((name, args, extension)) = system::extension_function(oid) else {
+                return system::function_signature(oid);
+            };
+            let name = match self.extension_qualifier(extension, search_path) {
+                Some(schema) => format!("{}.{}", quote_identifier(schema), quote_identifier(name)),
+                None => quote_identifier(name),
+            };
+            let types: Vec<_> = args.iter().map(|arg| self.signature_type(*arg, search_path)).collect();
+            return Some(format!("{name}({})", types.join(",")));
+        };
         let types: Vec<_> = function.inputs().map(|input| self.signature_type(input.data_type, search_path)).collect();
         Some(format!("{}({})", self.function_name(oid, search_path)?, types.join(",")))
     }
 
     /// The name of any function as `regproc` shows it: qualified unless the name alone means it.
     pub fn unique_function_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
-        let Some(function) = self.function(oid) else { return system::function_name(oid) };
+        let Some(function) = self.function(oid) else {
+            let shown = system::function_name(oid)?;
+            let Some((name, _, extension)) = system::extension_function(oid) else { return Some(shown) };
+            let is_found =
+                shown == quote_identifier(name) && self.extension_qualifier(extension, search_path).is_none();
+            let schema = self.extension_schema(extension).filter(|_| !is_found);
+            return Some(schema.map_or(shown, |schema| self.qualified_name(schema, name)));
+        };
         let name = quote_identifier(&function.name);
         let is_unique = self.only_function(&name, search_path).is_ok_and(|found| found == oid);
         Some(if is_unique { name } else { self.qualified_name(function.schema, &function.name) })
@@ -73,12 +90,17 @@ impl Catalog {
 
     /// The only function of a name, as `regproc` reads it. 42883, 42725.
     pub fn only_function(&self, text: &str, search_path: &[String]) -> Result<Oid> {
-        let visible = match split_qualified_name(text)?.as_slice() {
+        let parts = split_qualified_name(text)?;
+        let visible = match parts.as_slice() {
             [.., schema, name] => self.visible_functions(Some(schema), name, search_path),
             [name] => self.visible_functions(None, name, search_path),
             [] => Default::default(),
         };
-        let builtin = system::function_by_name(text);
+        let builtin = match parts.as_slice() {
+            // The schema may be that of an extension.
+            [_, name] if visible.builtins_at.is_some() => system::function_by_name(&quote_identifier(name)),
+            _ => system::function_by_name(text),
+        };
         let Some((first, others)) = visible.functions.split_first() else { return builtin };
         let has_builtin = !builtin.is_err_and(|error| error.state() == SqlState::UNDEFINED_FUNCTION);
         if has_builtin || others.iter().any(|other| !other.takes(&first.argument_types())) {

@@ -212,13 +212,24 @@ impl Definition {
         Ok(statement)
     }
 
-    /// The name of the function, if an expression is a call.
-    pub(crate) fn called_function(&self) -> Option<String> {
-        match alluvium_syntax::parse_expression(&self.text).ok()?.kind {
+    /// The name that an expression over a table has as a column of an index: that of its function or column, also beneath casts,
+    /// and otherwise that of the type that it is cast to.
+    pub(crate) fn attribute_name(&self, table: &crate::Table) -> Option<String> {
+        let (mut expr, mut cast_to) = (alluvium_syntax::parse_expression(&self.text).ok()?, None);
+        while let ExprKind::Cast { operand, to } = expr.kind {
+            cast_to.get_or_insert(to.name.name);
+            expr = *operand;
+        }
+        let name = match expr.kind {
             ExprKind::Call(call) => Some(call.name.0.name),
             ExprKind::Special { form, .. } => Some(form.name().to_owned()),
+            ExprKind::Column(column) => {
+                let position = column.parts.last().and_then(|name| identity::column_of(&name.name));
+                position.and_then(|(_, at)| Some(table.columns.get(at)?.name.clone()))
+            }
             _ => None,
-        }
+        };
+        name.or(cast_to.filter(|name| !name.starts_with('#')))
     }
 }
 

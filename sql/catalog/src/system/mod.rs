@@ -36,7 +36,7 @@ pub use relations::{SEQUENCE_COLUMNS, derived_oid};
 pub use routines::{
     JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name, function_signature,
 };
-pub(super) use routines::{builtin_operator, function_arguments, function_result};
+pub(super) use routines::{builtin_operator, extension_function, function_arguments, function_result};
 pub(super) use rows::text_array_or_null;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::Wanted;

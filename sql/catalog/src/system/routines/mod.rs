@@ -231,17 +231,15 @@ pub(super) fn routines() -> impl Iterator<Item = &'static Routine> {
     ROUTINES.iter()
 }
 
+/// The name of the extension that has a function's OID, or else a type of its signature.
+fn extension_of(routine: &Routine) -> Option<&'static str> {
+    let mut types = routine.args.iter().copied().chain([routine.result]).filter_map(DataType::from_oid);
+    oids::extension_of_oid(routine.oid).or_else(|| types.find_map(DataType::extension))
+}
+
 /// Every function, with the name of its extension if it has one.
 pub(super) fn with_extensions() -> impl Iterator<Item = (&'static Routine, Option<&'static str>)> {
-    static EXTENSIONS: LazyLock<Vec<Option<&str>>> = LazyLock::new(|| {
-        let types = |routine: &'static Routine| {
-            routine.args.iter().copied().chain([routine.result]).filter_map(DataType::from_oid)
-        };
-        let extension = |routine: &'static Routine| {
-            oids::extension_of_oid(routine.oid).or_else(|| types(routine).find_map(DataType::extension))
-        };
-        ROUTINES.iter().map(extension).collect()
-    });
+    static EXTENSIONS: LazyLock<Vec<Option<&str>>> = LazyLock::new(|| ROUTINES.iter().map(extension_of).collect());
     ROUTINES.iter().zip(EXTENSIONS.iter().copied())
 }
 
@@ -385,6 +383,13 @@ pub fn function_name(oid: u32) -> Option<String> {
     let name = quote_identifier(&routine.name);
     let alone = ROUTINES.iter().filter(|other| other.name == routine.name).count() == 1;
     Some(if alone { name } else { format!("pg_catalog.{name}") })
+}
+
+/// The name and the argument types of a function of an extension, and the name of that extension.
+pub(crate) fn extension_function(oid: u32) -> Option<(&'static str, Vec<DataType>, &'static str)> {
+    let routine = routine(oid)?;
+    let args = routine.args.iter().copied().map(DataType::from_oid).collect::<Option<_>>()?;
+    Some((&routine.name, args, extension_of(routine)?))
 }
 
 /// A function's name and arguments as `regprocedure` shows them.
