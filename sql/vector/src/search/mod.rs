@@ -26,8 +26,8 @@ const FIRST_ROUND: usize = 4;
 /// The postings that a search without a bound has seen for each row that it has returned.
 const POSTINGS_PER_ROW: usize = 8;
 /// The cells that are probed for each rank of the deepest one with a result, without and with a set of keys.
-const REACH: f64 = 1.5;
-const REACH_WITH_KEYS: f64 = 3.0;
+const REACH: f64 = 2.0;
+const REACH_WITH_KEYS: f64 = 2.5;
 /// The least memory of a search.
 const MIN_MEMORY_BYTES: usize = 32 << 20;
 

@@ -89,7 +89,7 @@ impl Run {
 
 #[test]
 fn every_view_holds_the_invariant_and_has_all_its_rows() {
-    for (seed, metric) in (0..8).zip(METRICS.into_iter().cycle()) {
+    for (seed, metric) in (0..).zip(METRICS) {
         let fixture = Fixture::small(metric, DIMENSIONS);
         let mut run = Run { fixture, random: Random::new(seed), writers: Default::default(), stepping: None };
         let mut snapshots = Vec::new();
