@@ -259,7 +259,7 @@ fn with_elements(
     value: Typed,
     eval: &EvalContext,
 ) -> Result<Datum> {
-    let Some(element) = data_type.element() else {
+    let Some(element) = data_type.subscripted() else {
         let message =
             format!("cannot subscript type {} because it does not support subscripting", data_type.name(eval));
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

@@ -39,6 +39,7 @@ pub mod data_type;
 pub mod datetime;
 pub mod extension;
 pub mod functions;
+pub mod geometry;
 #[cfg(test)]
 pub(crate) mod golden;
 pub mod json;

@@ -240,6 +240,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
         (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) if !data_type.array => "c",
         (BaseType::Interval, _) if !data_type.array => "d",
         (BaseType::Record, _) => "d",
+        (base, _) if base.is_geometric() => "d",
         (_, 1) => "c",
         (_, 2) => "s",
         (_, 8) => "d",

@@ -59,6 +59,8 @@ pub(super) const TABLE_HANDLER: u32 = 269;
 pub(super) const INDEX_HANDLER: u32 = 325;
 pub(super) const ANY_ARRAY: u32 = BaseType::AnyArray as u32;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
+/// `raw_array_subscript_handler`
+const SHAPE_SUBSCRIPT_HANDLER: u32 = 6180;
 
 /// A built-in type's name by OID, as `format_type` shows it.
 pub(super) fn type_name(oid: u32) -> String {
@@ -166,7 +168,8 @@ fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             row!(rows,
                 oid: data_type.declared_oid(), typname: data_type.internal_name(context.eval), typnamespace: found.schema,
                 typowner: found.owner, typlen: data_type.length(), typbyval: by_value(data_type), typtype: kind,
-                typcategory: char::from(data_type.category() as u8).to_string(), typisdefined: true, typdelim: ",",
+                typcategory: char::from(data_type.category() as u8).to_string(), typisdefined: true,
+                typdelim: data_type.delimiter().to_string(),
                 typsubscript: if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER }, typelem: element,
                 typrelid: found.composite().filter(|_| !is_array).map_or(0, |composite| composite.relation),
                 typarray: if is_array { 0 } else { array.oid() }, typinput: functions.input,
@@ -220,12 +223,17 @@ fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
         (false, None, None) => "b",
     };
     let (name, functions) = (data_type.builtin_internal_name(), type_functions(&data_type.builtin_internal_name()));
-    let element = data_type.element().map_or(0, DataType::oid);
-    let subscript = if element == 0 { 0 } else { ARRAY_SUBSCRIPT_HANDLER };
+    let element = data_type.subscripted().map_or(0, DataType::oid);
+    let subscript = match (element, data_type.element()) {
+        (0, _) => 0,
+        (_, Some(_)) => ARRAY_SUBSCRIPT_HANDLER,
+        (_, None) => SHAPE_SUBSCRIPT_HANDLER,
+    };
     row!(rows,
         oid: data_type.oid(), typname: name, typnamespace: schema, typowner: 10u32,
         typlen: data_type.length(), typbyval: by_value(data_type), typtype: kind,
-        typcategory: category, typispreferred: data_type.is_preferred(), typisdefined: true, typdelim: ",",
+        typcategory: category, typispreferred: data_type.is_preferred(), typisdefined: true,
+        typdelim: data_type.delimiter().to_string(),
         typsubscript: subscript, typelem: element, typarray: array, typinput: functions.input,
         typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
         typmodin: functions.modifier_input, typmodout: functions.modifier_output, typalign: align,

@@ -16,15 +16,22 @@ use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
 /// 42704 for types without an order.
 pub(crate) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if !matches!(
-        data_type.base,
-        BaseType::Cid | BaseType::Json | BaseType::Lquery | BaseType::Ltxtquery | BaseType::Jsonpath
-    ) && !data_type.is_pseudo_record()
+    require_default_class(IndexMethod::BTree, data_type, eval)
+}
+
+/// The same for a method that indexes whole values.
+fn require_default_class(method: IndexMethod, data_type: DataType, eval: &EvalContext) -> Result<()> {
+    if method == IndexMethod::Brin && data_type.same_type(DataType::new(BaseType::Box)) {
+        return Err(SqlError::unsupported("a BRIN index on type box"));
+    }
+    if data_type.has_equality()
+        && !matches!(data_type.base, BaseType::Cid | BaseType::Lquery | BaseType::Ltxtquery)
+        && !data_type.is_pseudo_record()
     {
         return Ok(());
     }
-    let message =
-        format!("data type {} has no default operator class for access method \"btree\"", data_type.name(eval));
+    let (name, method) = (data_type.name(eval), method.name());
+    let message = format!("data type {name} has no default operator class for access method \"{method}\"");
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT))
 }
 
@@ -202,7 +209,7 @@ impl DdlTransaction<'_> {
                 let class = index.classes.iter().find(|(of, _)| *of == at);
                 self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
-                require_indexable(data_type, self.context.eval)?;
+                require_default_class(index.method, data_type, self.context.eval)?;
             }
         }
         self.check_exclusion_operators(table, &index)?;
@@ -290,7 +297,7 @@ impl DdlTransaction<'_> {
         let class = if !index.is_by_value() {
             self.inverted_class(index.method, class, data_type)?
         } else {
-            require_indexable(data_type, self.context.eval)?;
+            require_default_class(index.method, data_type, self.context.eval)?;
             class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));

@@ -346,6 +346,10 @@ fn subscript(array: &CompiledExpr, indexes: &[CompiledExpr], row: &[Datum], cx: 
         }
     }
     match value {
+        Datum::Extension(shape) => Ok(match positions[..] {
+            [index] => alluvium_types::geometry::subscript::part(&shape, index),
+            _ => Datum::Null,
+        }),
         Datum::Array(array) => {
             if positions.len() != array.dimensions.len() {
                 return Ok(Datum::Null);

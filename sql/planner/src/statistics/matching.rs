@@ -6,7 +6,7 @@
 
 use alluvium_catalog::terms::{TermClass, TermSearch};
 use alluvium_catalog::{ColumnStatistics, ElementStatistics};
-use alluvium_types::functions::{FunctionRef, Intrinsic as I, Volatility};
+use alluvium_types::functions::{FunctionRef, Intrinsic as I, Position, Volatility};
 use alluvium_types::{Array, Datum, cast};
 
 use super::histogram::part_below;
@@ -18,6 +18,8 @@ use crate::logical::scalar::Scalar;
 const MATCH: f64 = 0.05;
 /// Of containment and overlap.
 const CONTAINS: f64 = 0.005;
+/// Of a shape that lies on one side of another.
+const ASIDE: f64 = 0.1;
 /// Of similarity by trigrams.
 const SIMILAR: f64 = 0.01;
 /// A histogram with fewer bounds is no sample.
@@ -36,6 +38,8 @@ pub(super) fn default_share(operator: I) -> Option<f64> {
         | I::HasKey
         | I::HasAnyKey
         | I::HasAllKeys => Some(CONTAINS),
+        I::Position(Position::Same) => Some(CONTAINS),
+        I::Position(_) => Some(ASIDE),
         I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::Matches => Some(MATCH),
         I::Similar | I::SimilarWordIn | I::HasSimilarWord | I::StrictlySimilarWordIn | I::HasStrictlySimilarWord => {
             Some(SIMILAR)

@@ -18,6 +18,7 @@ pub enum Category {
     Composite = b'C' as isize,
     DateTime = b'D' as isize,
     Enum = b'E' as isize,
+    Geometric = b'G' as isize,
     Network = b'I' as isize,
     Numeric = b'N' as isize,
     Pseudo = b'P' as isize,
@@ -183,6 +184,13 @@ extensions {
     TxidSnapshot extension::snapshot::TXID_SNAPSHOT,
     Tsvector extension::text_search::TSVECTOR,
     Tsquery extension::text_search::TSQUERY,
+    Point crate::geometry::POINT,
+    Lseg crate::geometry::LSEG,
+    Path crate::geometry::PATH,
+    Box crate::geometry::BOX,
+    Polygon crate::geometry::POLYGON,
+    Line crate::geometry::LINE,
+    Circle crate::geometry::CIRCLE,
     Ltree extension::ltree::LTREE,
     Lquery extension::ltree::LQUERY,
     Ltxtquery extension::ltree::LTXTQUERY,
@@ -305,6 +313,16 @@ impl DataType {
             (false, BaseType::Int2Vector) => Some(Self::INT2),
             _ => None,
         }
+    }
+
+    /// `pg_type.typelem`: the type that a subscript gives, of an array or of a shape.
+    pub fn subscripted(self) -> Option<Self> {
+        self.element().or_else(|| crate::geometry::subscript::part_type(self))
+    }
+
+    /// Whether its values can be grouped: it has an `=` that tells equal values.
+    pub fn has_equality(self) -> bool {
+        !matches!(self.base, BaseType::Json | BaseType::Jsonpath) && !self.base.is_geometric()
     }
 
     /// int2vector and oidvector: arrays of the catalog, written without braces.

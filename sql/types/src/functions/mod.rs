@@ -34,7 +34,7 @@ pub use documents::json_build::to_jsonb;
 pub use documents::json_member::member_function;
 pub use documents::jsonpath::path_pattern;
 pub use framework::format_settings::{FormatSettings, Formats};
-pub use framework::intrinsic::{Comparison, Intrinsic};
+pub use framework::intrinsic::{Comparison, Intrinsic, Position};
 pub use framework::overloads::Overloads;
 pub use framework::polymorphic::Polymorphic;
 pub use framework::reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};

@@ -125,7 +125,7 @@ impl<'a> Parser<'a> {
             count += 1;
             self.rest = self.rest.trim_start_matches(is_blank);
             match self.rest.chars().next() {
-                Some(',') => {
+                Some(found) if found == self.element.delimiter() => {
                     self.rest = self.rest[1..].trim_start_matches(is_blank);
                     if self.rest.starts_with('}') {
                         return Err(self.unexpected('}'));
@@ -180,7 +180,7 @@ impl<'a> Parser<'a> {
             let (mut characters, mut kept, mut escaped) = (self.rest.char_indices(), 0, false);
             let end = loop {
                 match characters.next() {
-                    Some((at, ',' | '}')) => break at,
+                    Some((at, found)) if found == '}' || found == self.element.delimiter() => break at,
                     Some((_, character @ ('{' | '"'))) => return Err(self.unexpected(character)),
                     Some((_, '\\')) => match characters.next() {
                         Some((_, character)) => {
@@ -239,7 +239,7 @@ fn put_list<'d>(
     out.push('{');
     for index in 0..*length {
         if index > 0 {
-            out.push(',');
+            out.push(element.delimiter());
         }
         if !inner.is_empty() {
             put_list(inner, elements, element, context, out)?;
@@ -258,7 +258,7 @@ fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut
     poll()?;
     let start = out.len();
     format(value, element, context, out)?;
-    let special = |byte: u8| matches!(byte, b'"' | b'\\' | b'{' | b'}' | b',' | b'\x0b') || byte.is_ascii_whitespace();
+    let special = |byte: u8| matches!(byte, b'"' | b'\\' | b'{' | b'}' | b'\x0b') || byte == element.delimiter() as u8 || byte.is_ascii_whitespace();
     let text = &out[start..];
     if !text.is_empty() && !text.eq_ignore_ascii_case("null") && !text.bytes().any(special) {
         return Ok(());

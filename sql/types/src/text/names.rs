@@ -12,16 +12,7 @@ use crate::text_search::objects::{self, TextSearchKind};
 use crate::{BaseType, DataType, TypeLookup};
 
 /// Types of PostgreSQL that do not exist here. `regtype` knows their OIDs, because tools compare the types of columns with them.
-const ABSENT_TYPES: [(u32, &str); 8] = [
-    (142, "xml"),
-    (600, "point"),
-    (601, "lseg"),
-    (602, "path"),
-    (603, "box"),
-    (604, "polygon"),
-    (628, "line"),
-    (718, "circle"),
-];
+const ABSENT_TYPES: [(u32, &str); 1] = [(142, "xml")];
 
 /// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
 fn built_in_type(text: &str) -> Result<DataType> {

@@ -219,6 +219,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 21, INTERNAL], DataType::FLOAT8.oid())
     }));
     all.push(Routine::new(6179, "array_subscript_handler", vec![INTERNAL], INTERNAL));
+    all.push(Routine::new(6180, "raw_array_subscript_handler", vec![INTERNAL], INTERNAL));
     all.push(Routine::new(2597, "domain_in", vec![CSTRING, 26, 23], DataType::new(BaseType::Any).oid()));
     all.push(Routine::new(2598, "domain_recv", vec![INTERNAL, 26, 23], DataType::new(BaseType::Any).oid()));
     let mut seen = hashbrown::HashSet::new();
@@ -329,7 +330,7 @@ fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 .map_or(0, |found| found.oid)
         };
         let exchanged: Vec<DataType> = function.args.iter().rev().copied().collect();
-        let equality = function.name == "=";
+        let equality = FunctionRef::builtin(function).is_equality();
         row!(rows,
             oid: found.oid, oprname: function.name, oprnamespace: schema, oprowner: 10u32, oprkind: kind,
             oprcanmerge: equality, oprcanhash: equality, oprleft: left.map_or(0, |left| left.oid()),

@@ -75,7 +75,7 @@ impl Binder<'_> {
             }
             (left, right) => {
                 let resolved = self.resolve_operator("=", Some(left.data_type()), right.data_type())?;
-                if !resolved.function.is_builtin() {
+                if !resolved.function.is_equality() {
                     return self.distinct_by_call(left, right, resolved, negated);
                 }
                 let (left, right) = self.comparable_rows(left, right)?;
@@ -92,7 +92,7 @@ impl Binder<'_> {
         }
     }
 
-    /// IS DISTINCT FROM with an `=` that is not built in: NULLs are compared here, other values by the operator.
+    /// IS DISTINCT FROM with an `=` that is user-defined or geometric: NULLs are compared here, other values by the operator.
     fn distinct_by_call(
         &mut self,
         left: Scalar,

@@ -398,6 +398,7 @@ impl Binder<'_> {
             // All of one type: one list. Else each is compared on its own, as Postgres does.
             if let Ok(common) = self.common_type(&all, "IN")
                 && let Ok(resolved) = resolve::builtin_operator("=", Some(common), common)
+                && resolved.function.is_equality()
                 && resolved
                     .args
                     .first()

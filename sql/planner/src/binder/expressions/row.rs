@@ -227,7 +227,7 @@ impl Binder<'_> {
             let function = alluvium_types::functions::FunctionRef::builtin(&alluvium_types::functions::NAME_CHARACTER);
             return Ok(Scalar::Call { function, args: vec![value, position], data_type: DataType::INTERNAL_CHAR });
         }
-        let Some(element) = data_type.element() else {
+        let Some(element) = data_type.subscripted() else {
             let name = data_type.name(&self.context.eval);
             let message = format!("cannot subscript type {name} because it does not support subscripting");
             return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));
@@ -291,6 +291,9 @@ impl Binder<'_> {
     /// `a[1:2]`. Beside a slice, an index is a slice from 1.
     fn slice(&mut self, array: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let data_type = array.data_type().beneath();
+        if data_type.element().is_none() {
+            return Err(alluvium_types::geometry::subscript::no_slices());
+        }
         let mut args = vec![array];
         args.extend(self.bounds(chain, scope)?);
         Ok(Scalar::Call { function: alluvium_types::functions::containers::array::slice_function(), args, data_type })

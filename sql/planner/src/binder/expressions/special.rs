@@ -24,6 +24,11 @@ impl Binder<'_> {
             SpecialForm::Greatest | SpecialForm::Least => {
                 let greatest = form == SpecialForm::Greatest;
                 let (args, data_type) = self.unify(args, if greatest { "GREATEST" } else { "LEAST" })?;
+                if !data_type.has_equality() {
+                    let name = data_type.name(&self.context.eval);
+                    let message = format!("could not identify a comparison function for type {name}");
+                    return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+                }
                 Ok(Scalar::Extremum { args, greatest, data_type })
             }
             SpecialForm::NullIf => {

@@ -11,7 +11,7 @@ use crate::logical::scalar::{Order, Scalar};
 impl Binder<'_> {
     /// A sort key: NULLs come last ascending and first descending, unless told.
     pub(crate) fn order_key(&mut self, mut expr: Scalar, item: &OrderBy) -> Result<Order> {
-        if !is_comparable(expr.data_type()) || expr.data_type().base == BaseType::Cid {
+        if !expr.data_type().has_equality() || expr.data_type().base == BaseType::Cid {
             let error = no_operator("ordering", expr.data_type(), &self.context.eval);
             return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
         }
@@ -33,15 +33,11 @@ impl Binder<'_> {
 
 /// 42883 unless values of the type can be grouped, as GROUP BY, DISTINCT, PARTITION BY and set operations need.
 pub(crate) fn require_equality(data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if is_comparable(data_type) { Ok(()) } else { Err(no_operator("equality", data_type, eval)) }
+    if data_type.has_equality() { Ok(()) } else { Err(no_operator("equality", data_type, eval)) }
 }
 
 fn has_pattern_order(data_type: DataType) -> bool {
     !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Bpchar | BaseType::Name)
-}
-
-fn is_comparable(data_type: DataType) -> bool {
-    !matches!(data_type.base, BaseType::Json | BaseType::Jsonpath)
 }
 
 fn no_operator(kind: &str, data_type: DataType, eval: &EvalContext) -> SqlError {

@@ -95,7 +95,7 @@ impl Binder<'_> {
             return Ok(Scalar::Call { function: assign::key_assignment(), args, data_type });
         }
         let is_document = data_type.same_type(DataType::JSONB);
-        if !is_document && data_type.element().is_none() {
+        if !is_document && data_type.subscripted().is_none() {
             let shown = data_type.name(&self.context.eval);
             let message = format!("cannot subscript type {shown} because it does not support subscripting");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
@@ -130,5 +130,5 @@ impl Binder<'_> {
 
 /// The type that subscripts select.
 fn subscripted(whole: DataType, chain: &[Step]) -> DataType {
-    if is_slice(chain) { whole } else { whole.element().unwrap_or(whole) }
+    if is_slice(chain) { whole } else { whole.subscripted().unwrap_or(whole) }
 }

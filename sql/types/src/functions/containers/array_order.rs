@@ -57,7 +57,7 @@ fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Datum
 
 fn sort(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (from, descending) = (array(&args[0])?, args.get(1).map_or(Ok(false), boolean)?);
-    if from.elements.len() > 1 && matches!(from.element.base, BaseType::Json | BaseType::Jsonpath) {
+    if from.elements.len() > 1 && !from.element.has_equality() {
         let message = format!("could not identify a comparison function for type {}", from.element.name(context));
         return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
     }

@@ -8,6 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{array, scalar, typed, unexpected};
 use crate::functions::{FunctionRef, ScalarFunction};
+use crate::geometry::subscript;
 use crate::json::Draft;
 use crate::{Array, BaseType, DataType as T, Datum};
 
@@ -94,8 +95,11 @@ fn extend(array: &mut Array, first: i64, last: i64) -> Result<()> {
 }
 
 fn set_element(args: &[Datum], data_type: T) -> Result<Datum> {
-    let mut array = original(&args[0], data_type)?;
     let places: Vec<i64> = bounds(&args[2..])?.iter().filter_map(|bounds| bounds.1).collect();
+    if subscript::part_type(data_type).is_some() {
+        return subscript::with_part(&args[0], &places, &args[1]);
+    }
+    let mut array = original(&args[0], data_type)?;
     if array.dimensions.is_empty() {
         array.dimensions = places.iter().map(|place| (1, *place as i32)).collect();
         array.elements = vec![args[1].clone()];
@@ -120,6 +124,9 @@ fn set_element(args: &[Datum], data_type: T) -> Result<Datum> {
 }
 
 fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
+    if subscript::part_type(data_type).is_some() {
+        return Err(subscript::no_slices());
+    }
     let mut target = original(&args[0], data_type)?;
     let Datum::Array(source) = &args[1] else { return Ok(args[0].clone()) };
     let mut bounds = bounds(&args[2..])?;

@@ -60,6 +60,22 @@ impl Comparison {
     }
 }
 
+/// The operators that compare the positions of two shapes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Position {
+    Left,
+    Right,
+    Below,
+    Above,
+    /// `&<`: it does not extend to the right of the other, like the next three in their directions.
+    NotRight,
+    NotLeft,
+    NotAbove,
+    NotBelow,
+    Same,
+}
+
 /// The meaning of a built-in function that is treated specially. All overloads of a name share a tag, so code that handles
 /// only some types checks the arguments too. Tagged operators have two operands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +116,7 @@ pub enum Intrinsic {
     Contains,
     ContainedBy,
     Overlaps,
+    Position(Position),
     HasKey,
     HasAnyKey,
     HasAllKeys,
@@ -196,6 +213,25 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("?&", Intrinsic::HasAllKeys),
 ];
 
+/// Tags of the operators of shapes. Their comparisons have none: they are of sizes, or have a tolerance.
+const GEOMETRIC_OPERATORS: &[(&str, Intrinsic)] = &[
+    ("<->", Intrinsic::Distance),
+    ("@>", Intrinsic::Contains),
+    ("<@", Intrinsic::ContainedBy),
+    ("&&", Intrinsic::Overlaps),
+    ("<<", Intrinsic::Position(Position::Left)),
+    (">>", Intrinsic::Position(Position::Right)),
+    ("<<|", Intrinsic::Position(Position::Below)),
+    ("|>>", Intrinsic::Position(Position::Above)),
+    ("<^", Intrinsic::Position(Position::Below)),
+    (">^", Intrinsic::Position(Position::Above)),
+    ("&<", Intrinsic::Position(Position::NotRight)),
+    ("&>", Intrinsic::Position(Position::NotLeft)),
+    ("&<|", Intrinsic::Position(Position::NotAbove)),
+    ("|&>", Intrinsic::Position(Position::NotBelow)),
+    ("~=", Intrinsic::Position(Position::Same)),
+];
+
 impl Intrinsic {
     /// `=`
     pub const EQUAL: Self = Self::Compare(Comparison::Equal);
@@ -207,7 +243,7 @@ impl Intrinsic {
         if let Self::VectorDistance(metric) = self {
             return Some(metric.symbol());
         }
-        OPERATORS.iter().find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
+        OPERATORS.iter().chain(GEOMETRIC_OPERATORS).find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
     }
 
     /// The predicate that gives the same result with the operands exchanged, if it has one.
@@ -217,11 +253,14 @@ impl Intrinsic {
             (Self::SimilarWordIn, Self::HasSimilarWord),
             (Self::StrictlySimilarWordIn, Self::HasStrictlySimilarWord),
             (Self::Subnet, Self::Supernet),
+            (Self::Position(Position::Left), Self::Position(Position::Right)),
+            (Self::Position(Position::Below), Self::Position(Position::Above)),
             (Self::SubnetOrEqual, Self::SupernetOrEqual),
         ];
         match self {
             Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
             Self::Overlaps | Self::Similar | Self::Matches | Self::VectorDistance(_) => Some(self),
+            Self::Position(Position::Same) => Some(self),
             _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
         }
     }
@@ -233,6 +272,11 @@ impl Intrinsic {
         }
         let (_, tag) = OPERATORS.iter().find(|(known, _)| *known == symbol)?;
         Some(if *tag == Self::Modulo && is_predicate { Self::Similar } else { *tag })
+    }
+
+    /// The tag of a binary operator of shapes.
+    pub(crate) fn of_geometric_operator(symbol: &str) -> Option<Self> {
+        GEOMETRIC_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
     }
 
     /// The tag of a built-in function or aggregate.

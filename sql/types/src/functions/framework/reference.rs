@@ -102,6 +102,9 @@ impl<F: Builtin> FunctionRef<F> {
     pub fn builtin(function: &'static F) -> Self {
         let Signature { name, operator, args, result, .. } = function.signature();
         let (intrinsic, quick) = match operator {
+            true if args[0].base.is_geometric() => {
+                (Intrinsic::of_geometric_operator(name).filter(|_| args.len() == 2), false)
+            }
             true => {
                 let distance = args.first().and_then(|left| Metric::of_operator(name, *left));
                 let intrinsic = distance.map(Intrinsic::VectorDistance);
