@@ -18,7 +18,7 @@ pub(super) fn run(session: &mut Session, statement: &str) -> String {
 }
 
 /// Each case is a query and texts that its plan has, or after `!` has not.
-fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
+pub(super) fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let mut session = connect(&server(temporary.path()));
     for statement in setup.iter().chain(&["analyze", "set enable_seqscan = off"]) {

@@ -11,6 +11,7 @@ mod frames;
 mod index_scans;
 mod limits;
 mod plan_settings;
+mod spatial_scans;
 mod system_searches;
 
 #[path = "../../../tests/harness/scripts.rs"]
@@ -130,17 +131,17 @@ fn scripts_answer_as_postgres_answers() {
 /// One session has done `first` in a transaction block when another sends `second`: whether that waits, and what it answers
 /// once the first has ended its block with `end`.
 fn meet(first: &str, second: &str, end: &str) -> (bool, String) {
+    let tables = "create table p (id int primary key, note text); create table c (p_id int references p on update cascade);
+        insert into p values (1, 'x'), (2, 'y'); insert into c values (2)";
+    meet_after(tables, first, second, end)
+}
+
+/// The same on other tables.
+fn meet_after(tables: &str, first: &str, second: &str, end: &str) -> (bool, String) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let server = server(temporary.path());
     let mut one = connect(&server);
-    for setup in [
-        "create table p (id int primary key, note text)",
-        "create table c (p_id int references p on update cascade)",
-        "insert into p values (1, 'x'), (2, 'y')",
-        "insert into c values (2)",
-        "begin",
-        first,
-    ] {
+    for setup in [tables, "begin", first] {
         let answer = answer(&mut one, setup);
         assert!(!answer.starts_with("ERROR"), "{setup}: {answer}");
     }

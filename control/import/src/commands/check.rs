@@ -151,7 +151,7 @@ impl<'a> Check<'a> {
              WHERE has_table_privilege(r.oid, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE')
                  AND NOT row_security_active(r.oid) AND r.oid IN (
                      SELECT indrelid FROM pg_index JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = c.relam
-                     WHERE amname IN ('gin', 'gist'))
+                     WHERE amname IN ('gin', 'gist', 'spgist'))
              GROUP BY 1",
         );
         for row in self.source.rows(&candidates)? {

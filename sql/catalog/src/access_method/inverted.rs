@@ -1,7 +1,7 @@
-//! The inverted method, which GIN and GiST both are: a row has an entry for each of its [terms](crate::terms).
+//! The inverted method, which GIN, GiST and SP-GiST all are: a row has an entry for each of its [terms](crate::terms).
 //!
 //! The entries of a term are the keys of its rows in order, so the lists of several terms are combined as they are read. The keys
-//! in a range of terms are sorted first.
+//! in a range of terms are sorted first. Columns of shapes have their own searches, in [`spatial`].
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyBatch, KeyRange, Statement};
@@ -11,12 +11,12 @@ use alluvium_types::{Category, DataType, Datum};
 use bytes::Bytes;
 
 use super::{
-    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists,
+    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists, spatial,
 };
 use crate::terms::{self, TermClass, TermSearch, put_term};
 
 /// The memory that a collected key takes besides its bytes.
-const KEY_OVERHEAD_BYTES: usize = 32;
+pub(super) const KEY_OVERHEAD_BYTES: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Inverted;
@@ -53,21 +53,37 @@ impl AccessMethod for Inverted {
     }
 
     fn orders_by(&self, key: &KeyColumn, operator: Intrinsic, value: DataType) -> bool {
-        class(key) == TermClass::Trigrams && operator == Intrinsic::Distance && value.category() == Category::String
+        operator == Intrinsic::Distance
+            && match class(key) {
+                TermClass::Trigrams => value.category() == Category::String,
+                TermClass::Extent => spatial::has_extent(value),
+                _ => false,
+            }
     }
 
     fn search_work(&self, found: f64) -> SearchWork {
         SearchWork { descents: 2.0, entries: found }
     }
 
-    fn nearest_work(&self, rows: f64) -> SearchWork {
+    fn nearest_work(&self, key: &KeyColumn, rows: f64) -> SearchWork {
+        if class(key) == TermClass::Extent {
+            return SearchWork { descents: 4.0, entries: rows.min(32.0) };
+        }
         // Ten trigrams, each in a twentieth of the rows.
         SearchWork { descents: 10.0, entries: rows / 2.0 }
     }
 
     fn search(&self, index: IndexReader<'_>, conditions: &[IndexCondition<Datum>]) -> Result<Option<RowKeys>> {
-        let searches = conditions.iter().map(|condition| Ok((condition.column, term_search(index, condition)?)));
-        open_all(index, &searches.collect::<Result<Vec<_>>>()?)
+        let is_spatial = |column: &usize| class(&index.keys[*column]) == TermClass::Extent;
+        let (mut parts, mut memory_bytes) = (Vec::new(), index.memory_bytes);
+        for column in (0..index.keys.len()).filter(is_spatial) {
+            let own = conditions.iter().filter(|condition| condition.column == column);
+            parts.push(spatial::window::search(index, column, own, &mut memory_bytes)?);
+        }
+        let others = conditions.iter().filter(|condition| !is_spatial(&condition.column));
+        let searches = others.map(|condition| Ok((condition.column, term_search(index, condition)?)));
+        parts.push(open_all(IndexReader { memory_bytes, ..index }, &searches.collect::<Result<Vec<_>>>()?)?);
+        Ok(RowKeys::all(parts))
     }
 
     fn entry_ranges(&self, index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Result<Vec<KeyRange>> {
@@ -81,6 +97,9 @@ impl AccessMethod for Inverted {
     }
 
     fn nearest(&self, index: IndexReader<'_>, distance: &IndexCondition<Datum>) -> Result<Option<Box<dyn Neighbours>>> {
+        if class(&index.keys[distance.column]) == TermClass::Extent {
+            return spatial::nearest::search(index, distance);
+        }
         let wanted = TermClass::Trigrams.terms(&distance.value, distance.value_type)?;
         let trigrams = wanted.len();
         let search = TermSearch::Any(wanted.into_iter().map(TermSearch::Term).collect());

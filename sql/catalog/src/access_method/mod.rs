@@ -16,6 +16,7 @@ mod inverted;
 mod key_column;
 pub mod posting_lists;
 mod row_keys;
+pub(crate) mod spatial;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Statement};
@@ -60,8 +61,8 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
         SearchWork { descents: 1.0, entries: found }
     }
 
-    /// The estimated work before the first neighbour, in an index of so many rows.
-    fn nearest_work(&self, rows: f64) -> SearchWork {
+    /// The estimated work before the first neighbour by a key, in an index of so many rows.
+    fn nearest_work(&self, _key: &KeyColumn, rows: f64) -> SearchWork {
         self.search_work(rows)
     }
 
@@ -153,7 +154,7 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
     match index.map_or(IndexMethod::BTree, |index| index.method) {
         IndexMethod::BTree | IndexMethod::Brin => &btree::BTree,
         IndexMethod::Hash => &hash::Hash,
-        IndexMethod::Gin | IndexMethod::Gist => &inverted::Inverted,
+        IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist => &inverted::Inverted,
     }
 }
 

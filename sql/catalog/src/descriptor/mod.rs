@@ -381,6 +381,8 @@ pub enum IndexMethod {
     Gin,
     /// Inverted, too.
     Gist,
+    /// The same, with other operator classes.
+    SpGist,
 }
 
 impl IndexMethod {
@@ -392,6 +394,7 @@ impl IndexMethod {
             Self::Brin => "brin",
             Self::Gin => "gin",
             Self::Gist => "gist",
+            Self::SpGist => "spgist",
         }
     }
 }

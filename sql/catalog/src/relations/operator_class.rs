@@ -1,4 +1,4 @@
-//! Operator classes of GIN and GiST. Both methods store an inverted index, and a class names the [`TermClass`] of a column.
+//! Operator classes of GIN, GiST and SP-GiST. These methods store an inverted index, and a class names the [`TermClass`] of a column.
 
 use std::sync::LazyLock;
 
@@ -19,7 +19,7 @@ enum Input {
     AnyMultirange,
 }
 
-/// A row of `pg_opclass` for GIN or GiST.
+/// A row of `pg_opclass` for one of these methods.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub struct OperatorClass {
@@ -40,7 +40,7 @@ const FIRST_EXTENSION_OID: Oid = 10_700;
 
 static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
     use BaseType as B;
-    use IndexMethod::{Gin, Gist};
+    use IndexMethod::{Gin, Gist, SpGist};
     use Input::*;
     use TermClass as T;
     let built_in = [
@@ -53,6 +53,17 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
         (10_078, 3919, Gist, "range_ops", AnyRange, true, T::Range),
         (10_082, 6158, Gist, "multirange_ops", AnyMultirange, true, T::Range),
         (10_017, 3550, Gist, "inet_ops", Base(B::Inet), false, T::Network),
+        (10_060, 2593, Gist, "box_ops", Base(B::Box), true, T::Extent),
+        (10_061, 1029, Gist, "point_ops", Base(B::Point), true, T::Extent),
+        (10_062, 2594, Gist, "poly_ops", Base(B::Polygon), true, T::Extent),
+        (10_063, 2595, Gist, "circle_ops", Base(B::Circle), true, T::Extent),
+        (10_018, 3794, SpGist, "inet_ops", Base(B::Inet), true, T::Network),
+        (10_079, 3474, SpGist, "range_ops", AnyRange, true, T::Range),
+        (10_083, 5000, SpGist, "box_ops", Base(B::Box), true, T::Extent),
+        (10_084, 4015, SpGist, "quad_point_ops", Base(B::Point), true, T::Extent),
+        (10_085, 4016, SpGist, "kd_point_ops", Base(B::Point), false, T::Extent),
+        (10_086, 4017, SpGist, "text_ops", Base(B::Text), true, T::Scalar),
+        (10_087, 5008, SpGist, "poly_ops", Base(B::Polygon), true, T::Extent),
     ];
     let mut all = Vec::from(built_in.map(|(oid, family, method, name, input, is_default, terms)| OperatorClass {
         oid,
@@ -144,6 +155,8 @@ impl OperatorClass {
         match self.terms {
             TermClass::Range => &["&&", "=", "-|-"],
             TermClass::Network => &["&&", "=", "<>"],
+            TermClass::Extent if self.input == Input::Base(BaseType::Point) => &["~="],
+            TermClass::Extent => &["&&", "~="],
             TermClass::Scalar => &["=", "<>"],
             TermClass::Path | TermClass::Trigrams => &["="],
             _ => &[],

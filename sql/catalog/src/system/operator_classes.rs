@@ -36,6 +36,9 @@ const GIN: Oid = 2742;
 /// `pg_am.oid` of GiST.
 pub(super) const GIST: Oid = 783;
 
+/// `pg_am.oid` of SP-GiST.
+pub(super) const SPGIST: Oid = 4000;
+
 /// `pg_opclass.oid` of the class that hashes enums.
 pub(super) const HASH_ENUM_CLASS: Oid = 10_070;
 
@@ -135,14 +138,19 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
 pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
     OperatorClass::all().iter().filter_map(|class| {
         let schema = catalog.schema_of_builtin(class.extension)?;
-        Some((class, if class.method == IndexMethod::Gin { GIN } else { GIST }, schema))
+        let method = match class.method {
+            IndexMethod::Gin => GIN,
+            IndexMethod::SpGist => SPGIST,
+            _ => GIST,
+        };
+        Some((class, method, schema))
     })
 }
 
 fn pg_am(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows, oid: 2u32, amname: "heap", amhandler: 3u32, amtype: "t");
     for (oid, name, handler) in
-        [(BTREE, "btree", 330u32), (405, "hash", 331), (GIST, "gist", 332), (GIN, "gin", 333), (3580, "brin", 335)]
+        [(BTREE, "btree", 330u32), (405, "hash", 331), (GIST, "gist", 332), (GIN, "gin", 333), (SPGIST, "spgist", 334), (3580, "brin", 335)]
     {
         row!(rows, oid: oid, amname: name, amhandler: handler, amtype: "i");
     }

@@ -140,6 +140,7 @@ fn access_method(index: &TableIndex) -> Oid {
         IndexMethod::Brin => BRIN,
         IndexMethod::Gin => GIN,
         IndexMethod::Gist => GIST,
+        IndexMethod::SpGist => super::operator_classes::SPGIST,
     }
 }
 

@@ -46,6 +46,8 @@ pub enum TermClass {
     Range,
     /// One term for the addresses of a network.
     Network,
+    /// One term for the bounding box of a shape or a cube.
+    Extent,
     /// An `ltree` as it is stored, or each in an array.
     Path,
     /// `btree_gin` and `btree_gist`: the value as a key. Integers of all sizes have the same terms.
@@ -79,6 +81,7 @@ impl TermClass {
                     interval::Interval::of(value).map_or_else(|| interval::EMPTY.into(), interval::Interval::term),
                 );
             }
+            (Self::Extent, _) => terms.push(crate::access_method::spatial::term(value)?),
             (Self::Path, Datum::Array(paths)) => {
                 terms.extend(paths.elements.iter().map(|path| stored_bytes(path).into()))
             }

@@ -117,6 +117,7 @@ impl TermClass {
                     I::Overlaps | I::EQUAL | I::Subnet | I::Supernet | I::SubnetOrEqual | I::SupernetOrEqual
                 )
             }
+            Self::Extent => crate::access_method::spatial::answers(operator, value),
             Self::Path => match operator {
                 I::Contains | I::ContainedBy => is(BaseType::Ltree),
                 I::RegexMatch => is(BaseType::Lquery),
@@ -167,6 +168,8 @@ impl TermClass {
                     interval => TermSearch::Any(interval.map(Interval::overlapping).into_iter().chain(empty).collect()),
                 }
             }
+            // The ranges of a window depend on the entries that exist, so only the search itself finds them.
+            (Self::Extent, ..) => TermSearch::range(&[], &[]),
             (Self::Path, I::Contains, _) => {
                 // Those of a long path would take quadratic space.
                 let (path, mut found) = (stored_bytes(value), Vec::new());

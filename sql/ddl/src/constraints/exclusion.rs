@@ -23,7 +23,7 @@ impl DdlTransaction<'_> {
         let method = index_method(written.method.as_ref())?;
         let refused = match method {
             IndexMethod::Gin | IndexMethod::Brin => Some("exclusion constraints"),
-            IndexMethod::Hash if written.elements.len() > 1 => Some("multicolumn indexes"),
+            IndexMethod::Hash | IndexMethod::SpGist if written.elements.len() > 1 => Some("multicolumn indexes"),
             _ => None,
         };
         if let Some(feature) = refused {
@@ -71,7 +71,7 @@ impl DdlTransaction<'_> {
                 continue;
             }
             let (problem, detail) = match symbol.as_str() {
-                "=" | "<>" | "&&" | "-|-" | "%" => {
+                "=" | "<>" | "&&" | "-|-" | "%" | "~=" => {
                     let own = || format!("{}_ops", data_type.builtin_internal_name());
                     let family = class.map_or_else(own, |class| class.name.clone());
                     let detail =

@@ -42,8 +42,8 @@ const NO_CLASS_HINT: &str =
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
     let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
-    require_btree(method, !statement.include.is_empty() && method != IndexMethod::Gist, "included columns")?;
-    require_btree(method, method == IndexMethod::Hash && statement.keys.len() > 1, "multicolumn indexes")?;
+    require_btree(method, !statement.include.is_empty() && !matches!(method, IndexMethod::Gist | IndexMethod::SpGist), "included columns")?;
+    require_btree(method, matches!(method, IndexMethod::Hash | IndexMethod::SpGist) && statement.keys.len() > 1, "multicolumn indexes")?;
     let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
     options::require_default_tablespace(statement.tablespace.as_ref())?;
     let table_name = qualified(&statement.table.name, work)?;
@@ -125,6 +125,7 @@ pub(crate) fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
         "brin" => Ok(IndexMethod::Brin),
         "gin" => Ok(IndexMethod::Gin),
         "gist" => Ok(IndexMethod::Gist),
+        "spgist" => Ok(IndexMethod::SpGist),
         other => Err(SqlError::unsupported(format!("index method \"{other}\""))),
     }
 }

@@ -203,7 +203,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         all.push(Routine::new(*oid, *name, vec![INTERNAL], INTERNAL));
     }
     all.push(Routine::new(3, "heap_tableam_handler", vec![INTERNAL], TABLE_HANDLER));
-    for (oid, method) in [(330, "bt"), (331, "hash"), (332, "gist"), (333, "gin"), (335, "brin")] {
+    for (oid, method) in [(330, "bt"), (331, "hash"), (332, "gist"), (333, "gin"), (334, "spg"), (335, "brin")] {
         all.push(Routine::new(oid, format!("{method}handler"), vec![INTERNAL], INDEX_HANDLER));
     }
     for (oid, language) in [(2246, "internal"), (2247, "c"), (2248, "sql")] {

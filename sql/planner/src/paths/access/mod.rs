@@ -222,7 +222,7 @@ impl Planner<'_> {
         if !index.has_rows_of(predicates) || predicates.iter().any(Scalar::is_volatile) {
             return None;
         }
-        let startup = work_cost(index.method.nearest_work(table_rows));
+        let startup = work_cost(index.method.nearest_work(&index.keys[ordering.column].column, table_rows));
         let total = startup + table_rows * (self.lookup_cost(&scan.table) + request.row_cost(&[]));
         let method = Method::Nearest { index: index.index.clone()?, ordering, distance: distance.clone() };
         Some(AccessPath { sorted_keys: request.order.constant_keys() + 1, ..request.path(method, startup, total) })

@@ -1,0 +1,145 @@
+//! Spatial columns of GiST and SP-GiST. A value has one term: the place of its [`Extent`] on a Z-order curve.
+//!
+//! ```text
+//!   term   kind u8: twice the axes, plus 1 unless it is a point · scale u8 · code, big-endian
+//!          or the single byte 0, for a value without a finite extent
+//! ```
+//!
+//! Kind and scale name a [`Grid`]. The code interleaves the bits of the coordinates on that grid: those of a point, or those of the
+//! low and the high corner. So a box is a point in twice as many dimensions, and containment, overlap and position are all
+//! [`window`]s there. Codes with a common prefix form a cell, which is one range of entries; [`nearest`] opens cells by their distance.
+//!
+//! The grids are fixed, so an entry depends on its row alone, and writers share nothing. Searches round outwards, and always give
+//! the rows without an extent: the caller rechecks every row.
+
+mod grid;
+pub(super) mod nearest;
+#[cfg(test)]
+mod tests;
+pub(super) mod window;
+
+use std::ops::Bound;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Cursor, Direction, KeyRange, Statement};
+use alluvium_storage::TreeId;
+use alluvium_storage::key::KeyReader;
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::geometry::Extent;
+use alluvium_types::{BaseType, DataType, Datum};
+use bytes::Bytes;
+
+use self::grid::Grid;
+use crate::terms::{Term, entries_between, put_term};
+
+/// The term of the values that have no place on a grid.
+const UNPLACED: [u8; 1] = [0];
+
+/// The term of a value that is not NULL.
+pub(crate) fn term(value: &Datum) -> Result<Term> {
+    let placed = Extent::of(value)?.as_ref().and_then(Grid::place);
+    Ok(placed.map_or_else(|| UNPLACED.into(), |(grid, code)| grid.term(code)))
+}
+
+/// Whether a condition with a value of a type on its right selects a window.
+pub(crate) fn answers(operator: Intrinsic, value: DataType) -> bool {
+    use Intrinsic::{ContainedBy, Contains, Overlaps, Position};
+    has_extent(value) && matches!(operator, Contains | ContainedBy | Overlaps | Position(_) | Intrinsic::EQUAL)
+}
+
+/// Whether values of a type have extents.
+pub(super) fn has_extent(of: DataType) -> bool {
+    !of.array && matches!(of.base, BaseType::Point | BaseType::Box | BaseType::Polygon | BaseType::Circle)
+}
+
+/// The distance by which an operator may miss the bounds of a searched value, with the errors of rounding.
+fn margin(searched: &Extent) -> f64 {
+    let finite = searched.low.iter().chain(&searched.high).filter(|bound| bound.is_finite());
+    2.0 * searched.tolerance + 1e-12 * finite.fold(0.0, |most: f64, bound| most.max(bound.abs()))
+}
+
+/// The entries of one column of an index.
+#[derive(Clone, Copy)]
+struct Column {
+    tree: TreeId,
+    number: usize,
+}
+
+impl Column {
+    fn entries_of(self, term: &[u8]) -> KeyRange {
+        let mut prefix = Vec::with_capacity(2 * term.len() + 3);
+        put_term(self.number, term, &mut prefix);
+        KeyRange::prefix(Bytes::from(prefix))
+    }
+
+    /// The grids that have entries, with one descent for each. `None` stands for the values without a place.
+    fn grids(self, statement: &Statement) -> Result<Vec<Option<Grid>>> {
+        let (mut rest, mut grids) = (entries_between(self.number, &[], &[]), Vec::new());
+        loop {
+            let mut entries = Entries::open(statement, self.tree, rest.clone(), Direction::Forward)?;
+            if entries.next()?.is_none() {
+                return Ok(grids);
+            }
+            let (name, grid) = match entries.term[..] {
+                [kind, scale, ..] => (&entries.term[..2], Some(Grid::named(kind, scale).ok_or_else(damaged)?)),
+                _ if entries.term == UNPLACED => (&UNPLACED[..], None),
+                _ => return Err(damaged()),
+            };
+            grids.push(grid);
+            let Bound::Excluded(end) = entries_between(self.number, name, name).upper else { return Ok(grids) };
+            rest.lower = Bound::Included(end);
+        }
+    }
+
+    /// The entries of a grid from one code to another, both included.
+    fn scan(self, statement: &Statement, grid: Grid, [first, last]: [u128; 2], direction: Direction) -> Result<Entries> {
+        let (lower, upper) = (self.entries_of(&grid.term(first)).lower, self.entries_of(&grid.term(last)).upper);
+        Entries::open(statement, self.tree, KeyRange { lower, upper }, direction)
+    }
+
+    fn scan_unplaced(self, statement: &Statement) -> Result<Entries> {
+        Entries::open(statement, self.tree, self.entries_of(&UNPLACED), Direction::Forward)
+    }
+}
+
+/// A cursor that decodes entries.
+struct Entries {
+    cursor: Box<dyn Cursor>,
+    /// The term of the current entry.
+    term: Term,
+}
+
+impl Entries {
+    fn open(statement: &Statement, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Self> {
+        statement.interrupt().check()?;
+        Ok(Self { cursor: statement.scan(tree, range, direction)?, term: Term::new() })
+    }
+
+    /// The code of the next entry, and the key of its row.
+    fn next(&mut self) -> Result<Option<(u128, &[u8])>> {
+        if !self.cursor.advance()? {
+            return Ok(None);
+        }
+        let mut reader = KeyReader::new(self.cursor.key().get(1..).unwrap_or_default());
+        self.term.clear();
+        reader.take_bytes(&mut self.term).map_err(|_| damaged())?;
+        let code = self.term.iter().skip(2).fold(0, |code, byte| code << 8 | u128::from(*byte));
+        Ok(Some((code, reader.rest())))
+    }
+
+    /// Whether `visit` returns true for the keys of all further rows.
+    fn all(mut self, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
+        while let Some((_, key)) = self.next()? {
+            alluvium_base::supervision::poll()?;
+            if !visit(key) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+#[cold]
+fn damaged() -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, "an entry of a spatial index is malformed")
+}

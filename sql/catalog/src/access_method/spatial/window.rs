@@ -1,0 +1,155 @@
+//! Searches for containment, overlap and position. The scan follows the curve, and skips the stretches that leave the window.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, Statement};
+use alluvium_types::Datum;
+use alluvium_types::functions::{Intrinsic, Position};
+use alluvium_types::geometry::Extent;
+
+use super::grid::{Grid, MAX_DIMENSIONS, ones};
+use super::{Column, margin};
+use crate::access_method::inverted::KEY_OVERHEAD_BYTES;
+use crate::access_method::{IndexCondition, IndexReader, RowKeys};
+
+/// Entries outside the window that are stepped over before a new descent is cheaper.
+const MAX_SKIPPED: usize = 16;
+
+/// The least and the greatest value of a coordinate.
+type Limits = [f64; 2];
+
+const UNLIMITED: Limits = [f64::NEG_INFINITY, f64::INFINITY];
+
+/// For each axis, the limits of the low and of the high corner of the matching values.
+struct Window([[Limits; 2]; Extent::MAX_AXES]);
+
+impl Window {
+    /// Narrows it to the values for which `value operator searched` may hold.
+    fn narrow(&mut self, operator: Intrinsic, searched: &Extent) {
+        let margin = margin(searched);
+        let (up_to, from) = (|bound: f64| [UNLIMITED[0], bound + margin], |bound: f64| [bound - margin, UNLIMITED[1]]);
+        let between = |low: f64, high: f64| [low - margin, high + margin];
+        for (axis, own) in self.0.iter_mut().enumerate().take(searched.axes) {
+            let (low, high) = (searched.low[axis], searched.high[axis]);
+            let corners = match (operator, axis) {
+                (Intrinsic::Overlaps, _) => [up_to(high), from(low)],
+                (Intrinsic::Contains, _) => [up_to(low), from(high)],
+                (Intrinsic::ContainedBy, _) => [between(low, high); 2],
+                (Intrinsic::EQUAL | Intrinsic::Position(Position::Same), _) => [between(low, low), between(high, high)],
+                (Intrinsic::Position(position), _) => match (position, axis) {
+                    (Position::Left, 0) | (Position::Below, 1) => [up_to(low); 2],
+                    (Position::Right, 0) | (Position::Above, 1) => [from(high); 2],
+                    (Position::NotRight, 0) | (Position::NotAbove, 1) => [up_to(high); 2],
+                    (Position::NotLeft, 0) | (Position::NotBelow, 1) => [from(low); 2],
+                    _ => continue,
+                },
+                _ => continue,
+            };
+            for (own, [least, greatest]) in own.iter_mut().zip(corners) {
+                *own = [own[0].max(least), own[1].min(greatest)];
+            }
+        }
+    }
+
+    /// The window on a grid, one step wider for the rounding of large stored values; `None` if it is empty there.
+    fn on(&self, grid: Grid) -> Option<CodeWindow> {
+        let mut steps = [[0, grid.last_step()]; MAX_DIMENSIONS];
+        for (axis, corners) in self.0.iter().enumerate().take(grid.axes) {
+            for (dimension, [least, greatest]) in [axis, grid.high_dimension(axis)].into_iter().zip(*corners) {
+                let [first, last] = &mut steps[dimension];
+                *first = grid.step_of(least).saturating_sub(1).max(*first);
+                *last = grid.step_of(greatest).saturating_add(1).min(*last);
+            }
+        }
+        let is_empty = steps.iter().any(|[first, last]| first > last);
+        (!is_empty).then(|| CodeWindow::new(grid, [0, 1].map(|end| grid.code(|dimension| steps[dimension][end]))))
+    }
+}
+
+/// A window on a grid. The bits of one dimension compare as its steps do, so no code is taken apart.
+pub(super) struct CodeWindow {
+    grid: Grid,
+    /// The codes of its lowest and its highest corner.
+    ends: [u128; 2],
+    masks: Vec<u128>,
+}
+
+impl CodeWindow {
+    pub fn new(grid: Grid, ends: [u128; 2]) -> Self {
+        Self { grid, ends, masks: (0..grid.dimensions()).map(|dimension| grid.mask(dimension)).collect() }
+    }
+
+    /// Whether it has a code of the cell between two corners.
+    pub fn meets(&self, first: u128, last: u128) -> bool {
+        self.masks.iter().all(|mask| first & mask <= self.ends[1] & mask && last & mask >= self.ends[0] & mask)
+    }
+
+    /// Its least code above another. The codes above that one form a cell for each of its zero bits.
+    pub fn next_after(&self, code: u128) -> Option<u128> {
+        let zeros = (0..self.grid.code_bits()).filter(|bit| code >> bit & 1 == 0);
+        let mut cells = zeros.map(|bit| ((code >> bit | 1) << bit, ones(bit)));
+        let (first, _) = cells.find(|(first, free)| self.meets(*first, first | free))?;
+        Some(self.masks.iter().fold(0, |next, mask| next | (first & mask).max(self.ends[0] & mask)))
+    }
+
+    /// Visits the keys of its rows until `visit` returns false, and returns whether that has not happened.
+    fn scan(&self, column: Column, statement: &Statement, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
+        let [mut next, last] = self.ends;
+        'descents: loop {
+            let (mut entries, mut skipped) = (column.scan(statement, self.grid, [next, last], Direction::Forward)?, 0);
+            while let Some((code, key)) = entries.next()? {
+                statement.interrupt().check()?;
+                if code < next {
+                    skipped += 1;
+                    if skipped > MAX_SKIPPED {
+                        continue 'descents;
+                    }
+                } else if !self.meets(code, code) {
+                    let Some(inside) = self.next_after(code) else { break };
+                    (next, skipped) = (inside, 0);
+                } else if !visit(key) {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+    }
+}
+
+/// At least the rows that meet all of some conditions on one column. `None` if no condition has an extent, or if the keys take more
+/// than `free_bytes`, which is otherwise lowered by their size.
+pub(in crate::access_method) fn search<'c>(
+    index: IndexReader<'_>,
+    number: usize,
+    conditions: impl Iterator<Item = &'c IndexCondition<Datum>>,
+    free_bytes: &mut usize,
+) -> Result<Option<RowKeys>> {
+    let mut window = None;
+    for condition in conditions {
+        if condition.value.is_null() {
+            return Ok(Some(RowKeys::sorted(std::iter::empty())));
+        }
+        if let Some(searched) = Extent::of(&condition.value)? {
+            window.get_or_insert(Window([[UNLIMITED; 2]; Extent::MAX_AXES])).narrow(condition.operator, &searched);
+        }
+    }
+    let Some(window) = window else { return Ok(None) };
+    let (column, mut keys, mut bytes) = (Column { tree: index.tree, number }, Vec::new(), 0);
+    let mut collect = |key: &[u8]| {
+        keys.push(key.to_vec());
+        bytes += key.len() + KEY_OVERHEAD_BYTES;
+        bytes <= *free_bytes
+    };
+    for grid in column.grids(index.statement)? {
+        let fits = match grid.map(|grid| window.on(grid)) {
+            Some(Some(codes)) => codes.scan(column, index.statement, &mut collect)?,
+            Some(None) => true,
+            None => column.scan_unplaced(index.statement)?.all(&mut collect)?,
+        };
+        if !fits {
+            return Ok(None);
+        }
+    }
+    *free_bytes -= bytes;
+    keys.sort_unstable();
+    Ok(Some(RowKeys::sorted(keys.into_iter().map(Ok))))
+}
