@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::security::acl::Securable;
 use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID, class};
 
-/// A schema, relation or function that the script of an extension has created.
+/// A schema, relation, type or function that the script of an extension has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExtensionMember {
     pub kind: Securable,
@@ -28,6 +28,7 @@ impl ExtensionMember {
         match self.kind {
             Securable::Schema => class::SCHEMA,
             Securable::Function => class::FUNCTION,
+            Securable::Type => class::TYPE,
             _ => class::RELATION,
         }
     }

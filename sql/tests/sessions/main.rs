@@ -131,7 +131,8 @@ fn scripts_answer_as_postgres_answers() {
 /// One session has done `first` in a transaction block when another sends `second`: whether that waits, and what it answers
 /// once the first has ended its block with `end`.
 fn meet(first: &str, second: &str, end: &str) -> (bool, String) {
-    let tables = "create table p (id int primary key, note text); create table c (p_id int references p on update cascade);
+    let tables =
+        "create table p (id int primary key, note text); create table c (p_id int references p on update cascade);
         insert into p values (1, 'x'), (2, 'y'); insert into c values (2)";
     meet_after(tables, first, second, end)
 }

@@ -33,8 +33,15 @@ fn selecting(condition: &str) -> String {
 #[test]
 fn windows_find_the_rows_that_a_scan_finds() {
     let mut conditions = Vec::from(
-        ["p ~= '(7,7)'", "p <^ '(0,-3)'", "p >^ '(0,8)'", "b @> point '(7,7)'", "c @> point '(0,0)'", "g @> point '(7,7)'"]
-            .map(str::to_owned),
+        [
+            "p ~= '(7,7)'",
+            "p <^ '(0,-3)'",
+            "p >^ '(0,8)'",
+            "b @> point '(7,7)'",
+            "c @> point '(0,0)'",
+            "g @> point '(7,7)'",
+        ]
+        .map(str::to_owned),
     );
     conditions.extend(POSITIONS.iter().map(|operator| format!("p {operator} '(7,7)'")));
     let values = [
@@ -69,6 +76,26 @@ fn neighbours_come_in_the_order_of_a_sort() {
     queries.push("select p <-> point '(NaN,0)' from t order by 1 limit 3".into());
     let indexes = "create index on t using spgist (p); create index on t using gist (b, c, g)";
     check_all(&[PLACES, indexes], &queries, &["Order By", "!Sort"]);
+}
+
+#[test]
+fn cubes_of_any_dimensions_are_searched() {
+    let setup = [
+        "create extension earthdistance cascade",
+        "create table t as select n as id, cube_enlarge(cube((array[n % 11, n % 7 - 3, sin(n) * 9, n % 5])[:n % 5]), n % 3, 0) q,
+            sin(n) * 80 as lat, cos(n * 3) * 180 as lon from generate_series(1, 600) n",
+        "insert into t (id, q) values (-1, '(NaN,1)'), (-2, '(1,1,1,NaN)'), (-3, '(-Infinity),(5)'), (-4, null)",
+        "create index on t using gist (q); create index on t using gist (ll_to_earth(lat, lon))",
+    ];
+    let (mut windows, mut nearest) = (Vec::new(), Vec::new());
+    for value in ["(4)", "(3,1),(8,2)", "(2,-1,1)", "(0,0,-5,1),(9,3,5,4)", "()"] {
+        windows.extend(["&&", "@>", "<@", "="].map(|operator| selecting(&format!("q {operator} '{value}'"))));
+        nearest.push(format!("select q <-> '{value}' from t order by 1 limit 200"));
+    }
+    windows.push(selecting("earth_box(ll_to_earth(75, 170), 900000) @> ll_to_earth(lat, lon)"));
+    nearest.push("select id from t order by ll_to_earth(lat, lon) <-> ll_to_earth(48, 11) limit 5".into());
+    check_all(&setup, &windows, &["Index Cond"]);
+    check_all(&setup, &nearest, &["Order By", "!Sort"]);
 }
 
 #[test]
@@ -117,11 +144,9 @@ fn a_search_reads_few_entries() {
 fn writers_of_overlapping_shapes_wait_for_each_other() {
     let setup = "create table plots (b box, c circle, exclude using gist (b with &&), exclude using gist (c with &&))";
     let first = "insert into plots values ('(0,0),(2,2)', '<(0,0),1>')";
-    for (values, waits) in [
-        ("'(1,1),(900,900)', null", true),
-        ("null, '<(2,0),1>'", true),
-        ("'(3,3),(4,4)', '<(1.9,1.9),1>'", false),
-    ] {
+    for (values, waits) in
+        [("'(1,1),(900,900)', null", true), ("null, '<(2,0),1>'", true), ("'(3,3),(4,4)', '<(1.9,1.9),1>'", false)]
+    {
         let (waited, found) = meet_after(setup, first, &format!("insert into plots values ({values})"), "commit");
         assert!(found.contains("23P01") == waits && (waited || !waits), "{values}: {found}");
     }

@@ -11,7 +11,8 @@ use alluvium_types::{Category, DataType, Datum};
 use bytes::Bytes;
 
 use super::{
-    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists, spatial,
+    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists,
+    spatial,
 };
 use crate::terms::{self, TermClass, TermSearch, put_term};
 

@@ -83,6 +83,7 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
                 ClassEntries::Trigrams => T::Trigrams,
                 ClassEntries::Keys => T::Jsonb,
                 ClassEntries::Path => T::Path,
+                ClassEntries::Extent => T::Extent,
             };
             let method = [Gin, Gist].into_iter().find(|method| method.name() == class.method);
             let method = method.expect("an operator class of an extension names its access method");
@@ -156,6 +157,7 @@ impl OperatorClass {
             TermClass::Range => &["&&", "=", "-|-"],
             TermClass::Network => &["&&", "=", "<>"],
             TermClass::Extent if self.input == Input::Base(BaseType::Point) => &["~="],
+            TermClass::Extent if self.input == Input::Base(BaseType::Cube) => &["&&", "="],
             TermClass::Extent => &["&&", "~="],
             TermClass::Scalar => &["=", "<>"],
             TermClass::Path | TermClass::Trigrams => &["="],

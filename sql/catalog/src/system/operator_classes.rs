@@ -149,9 +149,14 @@ pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'sta
 
 fn pg_am(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows, oid: 2u32, amname: "heap", amhandler: 3u32, amtype: "t");
-    for (oid, name, handler) in
-        [(BTREE, "btree", 330u32), (405, "hash", 331), (GIST, "gist", 332), (GIN, "gin", 333), (SPGIST, "spgist", 334), (3580, "brin", 335)]
-    {
+    for (oid, name, handler) in [
+        (BTREE, "btree", 330u32),
+        (405, "hash", 331),
+        (GIST, "gist", 332),
+        (GIN, "gin", 333),
+        (SPGIST, "spgist", 334),
+        (3580, "brin", 335),
+    ] {
         row!(rows, oid: oid, amname: name, amhandler: handler, amtype: "i");
     }
     Ok(())

@@ -1,16 +1,19 @@
 //! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
 //! A [`Script`] adds those that are stored in the catalog.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::StatementMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
-use alluvium_syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
+use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, Script};
 use alluvium_types::text_search::objects::TextSearchObject;
 
+use crate::DdlContext;
 use crate::drop::Target;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
@@ -81,10 +84,20 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
     match available.script {
         Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,
         Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
+        Some(Script::Earth) => extension.members = super::earthdistance::install(work, schema)?,
         None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
     work.put(Object::Extension(extension))
+}
+
+/// Runs a statement of a script, as a step of its own.
+pub(super) fn run_in_script(work: &mut DdlTransaction<'_>, context: &DdlContext<'_>, statement: &Ddl) -> Result<()> {
+    // An evaluation context keeps the first catalog that it has read.
+    let eval = Arc::new(EvalContext { known_catalog: OnceLock::new(), ..EvalContext::clone(context.eval) });
+    let own = DdlContext { eval: &eval, spill_space: context.spill_space.clone(), ..*context };
+    crate::dispatch(statement, &mut DdlTransaction::new(&own, work.step)?)?;
+    work.next_step(StatementMode::Write)
 }
 
 /// Locks the names of an extension's types in a schema. 42710 if one is taken; `place` ends that message.
@@ -132,7 +145,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -
 /// ALTER EXTENSION … SET SCHEMA.
 pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
     let found = lock_own(work, name)?;
-    let Some(available) = found.definition().filter(|available| available.relocatable) else {
+    let Some(available) = found.definition().filter(|available| available.relocatable && found.members.is_empty())
+    else {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("extension \"{name}\" does not support SET SCHEMA"),
@@ -156,6 +170,7 @@ impl DdlTransaction<'_> {
         let members = extension.members.iter().filter_map(|member| match member.kind {
             Securable::Schema => Some(Target::Schema(member.oid)),
             Securable::Function => Some(Target::Function(member.oid)),
+            Securable::Type => Some(Target::Type(member.oid)),
             _ => Target::of(&self.catalog.relation_by_oid(member.oid)?),
         });
         members.collect()

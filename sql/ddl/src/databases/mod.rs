@@ -1,6 +1,7 @@
 //! DDL of databases, schemas and extensions.
 
 pub(crate) mod database;
+mod earthdistance;
 pub(crate) mod extension;
 mod pg_cron;
 pub(crate) mod schema;

@@ -3,15 +3,11 @@
 //! A role that can write `cron.job` can run commands as any other. So the objects belong to the bootstrap role, whichever superuser
 //! creates the extension, and get no default privileges.
 
-use std::sync::{Arc, OnceLock};
-
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::StatementMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Catalog, ExtensionMember, Function, Grant, Oid, Relation, Schema};
 use alluvium_syntax::ast::{Ddl, Statement};
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
 
@@ -41,11 +37,7 @@ pub(super) fn install(work: &mut DdlTransaction<'_>) -> Result<Vec<ExtensionMemb
         if let Ddl::Grant(grant) = &**statement {
             grants.push(grant);
         } else {
-            // An evaluation context keeps the first catalog that it has read.
-            let eval = Arc::new(EvalContext { known_catalog: OnceLock::new(), ..EvalContext::clone(context.eval) });
-            let own = DdlContext { eval: &eval, spill_space: context.spill_space.clone(), ..context };
-            crate::dispatch(statement, &mut DdlTransaction::new(&own, work.step)?)?;
-            work.next_step(StatementMode::Write)?;
+            super::extension::run_in_script(work, &context, statement)?;
         }
     }
     let mut inner = DdlTransaction::new(&context, work.step)?;

@@ -42,8 +42,16 @@ const NO_CLASS_HINT: &str =
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
     let method = index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
-    require_btree(method, !statement.include.is_empty() && !matches!(method, IndexMethod::Gist | IndexMethod::SpGist), "included columns")?;
-    require_btree(method, matches!(method, IndexMethod::Hash | IndexMethod::SpGist) && statement.keys.len() > 1, "multicolumn indexes")?;
+    require_btree(
+        method,
+        !statement.include.is_empty() && !matches!(method, IndexMethod::Gist | IndexMethod::SpGist),
+        "included columns",
+    )?;
+    require_btree(
+        method,
+        matches!(method, IndexMethod::Hash | IndexMethod::SpGist) && statement.keys.len() > 1,
+        "multicolumn indexes",
+    )?;
     let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
     options::require_default_tablespace(statement.tablespace.as_ref())?;
     let table_name = qualified(&statement.table.name, work)?;

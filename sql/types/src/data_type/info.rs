@@ -191,6 +191,7 @@ extensions {
     Polygon crate::geometry::POLYGON,
     Line crate::geometry::LINE,
     Circle crate::geometry::CIRCLE,
+    Cube crate::functions::extensions::cube::CUBE,
     Ltree extension::ltree::LTREE,
     Lquery extension::ltree::LQUERY,
     Ltxtquery extension::ltree::LTXTQUERY,

@@ -115,6 +115,8 @@ pub enum BaseType {
     Ltree = 15_104,
     Lquery = 15_106,
     Ltxtquery = 15_108,
+    /// Of the extension cube.
+    Cube = 15_120,
     /// This and the next two are of the extension vector.
     Vector = 15_110,
     Halfvec = 15_112,

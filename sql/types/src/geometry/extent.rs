@@ -7,6 +7,7 @@ use super::point::Point;
 use super::polygon::Polygon;
 use super::rectangle::Rectangle;
 use super::signature::Argument;
+use crate::functions::extensions::cube::Cube;
 use crate::{BaseType, Datum};
 
 /// The least and the greatest coordinate of a value on its first axes.
@@ -26,7 +27,7 @@ impl Extent {
     /// The axes of a cube that count.
     pub const MAX_AXES: usize = 3;
 
-    /// The extent of a point, a box, a polygon or a circle. `None` for any other value, and for one whose operators do not follow
+    /// The extent of a point, a box, a polygon, a circle or a cube. `None` for any other value, and for one whose operators do not follow
     /// from its bounds: with NaN, with a negative size, or a polygon or a circle that is infinite.
     pub fn of(value: &Datum) -> Result<Option<Self>> {
         let Datum::Extension(shape) = value else { return Ok(None) };
@@ -42,6 +43,7 @@ impl Extent {
                 let [low, high] = [-radius, radius].map(|reach| Point { x: x + reach, y: y + reach });
                 (radius >= 0.0 && is_finite(&low) && is_finite(&high)).then_some(Rectangle { high, low })
             }
+            BaseType::Cube => return Ok(Cube::from_datum(value)?.extent()),
             _ => None,
         };
         Ok(bounds.and_then(|Rectangle { high, low }| Self::new([(low.x, high.x), (low.y, high.y)], super::TOLERANCE)))

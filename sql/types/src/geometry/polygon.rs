@@ -78,7 +78,8 @@ impl Polygon {
     /// Whether both have the same ring of vertices, from any start and in either direction.
     pub fn is_same(&self, other: &Self) -> Result<bool> {
         let count = self.0.len();
-        let agrees = |place: &dyn Fn(usize) -> usize| (0..count).all(|at| self.0[at].is_same(other.0[place(at) % count]));
+        let agrees =
+            |place: &dyn Fn(usize) -> usize| (0..count).all(|at| self.0[at].is_same(other.0[place(at) % count]));
         Ok(count == other.0.len()
             && any(0..count, |start| Ok(agrees(&|at| start + at) || agrees(&|at| start + count - at)))?)
     }
@@ -96,9 +97,8 @@ impl Polygon {
 
     /// Whether a part of a segment is outside. Between two places where it meets the boundary, it is inside or outside as a whole.
     fn is_left_by(&self, segment: Segment) -> Result<bool> {
-        let is_outside = |point: Point| {
-            Ok(!encloses(&self.0, point)? && !any(self.edges(), |edge| edge.contains(point))?)
-        };
+        let is_outside =
+            |point: Point| Ok(!encloses(&self.0, point)? && !any(self.edges(), |edge| edge.contains(point))?);
         if is_outside(segment.0)? || is_outside(segment.1)? {
             return Ok(true);
         }

@@ -149,7 +149,15 @@ const FUNCTIONS: &[&[ScalarFunction]] = &[
 const fn table<S: Stored + Text + Output>(length: i16, array_oid: u32) -> ExtensionType {
     let (base, name) = (S::TYPE.base, S::NAME);
     ExtensionType {
-        info: TypeInfo { base, name, sql_name: name, length, category: Category::Geometric, preferred: false, array_oid },
+        info: TypeInfo {
+            base,
+            name,
+            sql_name: name,
+            length,
+            category: Category::Geometric,
+            preferred: false,
+            array_oid,
+        },
         input: |text, _| S::parse(text).map(|shape| shape.encode()),
         output: |bytes, context, out| {
             if let Some(shape) = S::decode(bytes) {

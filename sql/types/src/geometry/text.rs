@@ -35,7 +35,8 @@ pub(crate) fn number_length(text: &str) -> usize {
     let after_sign = |at: usize| at + usize::from(matches!(bytes.get(at), Some(b'+' | b'-')));
     let after_digits = |at: usize| at + bytes[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let start = after_sign(0);
-    let is_written = |word: &&str| text.get(start..start + word.len()).is_some_and(|own| own.eq_ignore_ascii_case(word));
+    let is_written =
+        |word: &&str| text.get(start..start + word.len()).is_some_and(|own| own.eq_ignore_ascii_case(word));
     if let Some(word) = ["infinity", "inf", "nan"].into_iter().find(is_written) {
         return start + word.len();
     }

@@ -258,7 +258,11 @@ fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut
     poll()?;
     let start = out.len();
     format(value, element, context, out)?;
-    let special = |byte: u8| matches!(byte, b'"' | b'\\' | b'{' | b'}' | b'\x0b') || byte == element.delimiter() as u8 || byte.is_ascii_whitespace();
+    let special = |byte: u8| {
+        matches!(byte, b'"' | b'\\' | b'{' | b'}' | b'\x0b')
+            || byte == element.delimiter() as u8
+            || byte.is_ascii_whitespace()
+    };
     let text = &out[start..];
     if !text.is_empty() && !text.eq_ignore_ascii_case("null") && !text.bytes().any(special) {
         return Ok(());

@@ -55,7 +55,11 @@ impl Grid {
     /// The grid of the first two bytes of a term, if they are valid.
     pub fn named(kind: u8, scale: u8) -> Option<Self> {
         let axes = usize::from(kind / 2);
-        ((1..=Extent::MAX_AXES).contains(&axes) && scale <= MAX_SCALE).then_some(Self { axes, has_size: kind % 2 == 1, scale })
+        ((1..=Extent::MAX_AXES).contains(&axes) && scale <= MAX_SCALE).then_some(Self {
+            axes,
+            has_size: kind % 2 == 1,
+            scale,
+        })
     }
 
     pub fn term(self, code: u128) -> Term {
@@ -109,7 +113,9 @@ impl Grid {
     pub fn code(self, step_in: impl Fn(usize) -> i64) -> u128 {
         let dimensions = self.dimensions();
         let spread = |step: i64| {
-            self.levels().rev().fold(step as u128, |bits, at| (bits | bits << ((dimensions - 1) << at)) & RUNS[dimensions][at])
+            self.levels()
+                .rev()
+                .fold(step as u128, |bits, at| (bits | bits << ((dimensions - 1) << at)) & RUNS[dimensions][at])
         };
         (0..dimensions).fold(0, |code, dimension| code | spread(step_in(dimension)) << dimension)
     }

@@ -49,7 +49,8 @@ pub(crate) fn answers(operator: Intrinsic, value: DataType) -> bool {
 
 /// Whether values of a type have extents.
 pub(super) fn has_extent(of: DataType) -> bool {
-    !of.array && matches!(of.base, BaseType::Point | BaseType::Box | BaseType::Polygon | BaseType::Circle)
+    !of.array
+        && matches!(of.base, BaseType::Point | BaseType::Box | BaseType::Polygon | BaseType::Circle | BaseType::Cube)
 }
 
 /// The distance by which an operator may miss the bounds of a searched value, with the errors of rounding.
@@ -92,7 +93,13 @@ impl Column {
     }
 
     /// The entries of a grid from one code to another, both included.
-    fn scan(self, statement: &Statement, grid: Grid, [first, last]: [u128; 2], direction: Direction) -> Result<Entries> {
+    fn scan(
+        self,
+        statement: &Statement,
+        grid: Grid,
+        [first, last]: [u128; 2],
+        direction: Direction,
+    ) -> Result<Entries> {
         let (lower, upper) = (self.entries_of(&grid.term(first)).lower, self.entries_of(&grid.term(last)).upper);
         Entries::open(statement, self.tree, KeyRange { lower, upper }, direction)
     }

@@ -58,6 +58,8 @@ pub enum Script {
     Jobs,
     /// The text search dictionary `unaccent`.
     UnaccentDictionary,
+    /// The domain `earth` and its functions.
+    Earth,
 }
 
 /// Tables of OIDs, in the syntax of [`crate::functions::framework::oids`]. Stored operators and casts refer to these numbers, so
@@ -105,6 +107,8 @@ pub enum ClassEntries {
     Keys,
     /// A path of labels, or each in an array.
     Path,
+    /// The bounding box of a cube.
+    Extent,
 }
 
 impl ClassDefinition {

@@ -4,7 +4,9 @@ mod btree_gin;
 mod btree_gist;
 pub mod citext;
 pub mod cron;
+pub mod cube;
 mod definition;
+mod earthdistance;
 pub(crate) mod hstore;
 mod ltree;
 pub mod moddatetime;
@@ -31,6 +33,8 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &btree_gin::EXTENSION,
     &btree_gist::EXTENSION,
     &citext::EXTENSION,
+    &cube::EXTENSION,
+    &earthdistance::EXTENSION,
     &hstore::EXTENSION,
     &ltree::EXTENSION,
     &moddatetime::EXTENSION,

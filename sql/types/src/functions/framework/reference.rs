@@ -105,6 +105,8 @@ impl<F: Builtin> FunctionRef<F> {
             true if args[0].base.is_geometric() => {
                 (Intrinsic::of_geometric_operator(name).filter(|_| args.len() == 2), false)
             }
+            // A coordinate of a cube is no part of a document.
+            true if name == "->" && args[0].base == crate::BaseType::Cube => (None, true),
             true => {
                 let distance = args.first().and_then(|left| Metric::of_operator(name, *left));
                 let intrinsic = distance.map(Intrinsic::VectorDistance);

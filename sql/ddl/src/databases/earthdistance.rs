@@ -1,0 +1,46 @@
+//! Installation of `earthdistance`, whose domain and functions are ordinary ones that `earthdistance.sql` creates.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::security::acl::Securable;
+use alluvium_catalog::{ExtensionMember, Grant, Oid};
+use alluvium_syntax::ast::Statement;
+use alluvium_types::functions::extensions::cube;
+use alluvium_types::text::quote_identifier;
+use parking_lot::Mutex;
+
+use super::extension::{find, run_in_script};
+use crate::DdlContext;
+use crate::transaction::DdlTransaction;
+
+/// Runs the script for a schema, and returns the objects that it has created, in the order of their creation.
+pub(super) fn install(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
+    let before = work.catalog.clone();
+    let quoted = |schema| {
+        before.schema_name(schema).map(quote_identifier).ok_or_else(|| SqlError::internal("an extension has no schema"))
+    };
+    let (own, cube) = (quoted(schema)?, quoted(find(work, cube::EXTENSION.name)?.schema)?);
+    // No object of a schema that others can write is found without its name.
+    let (search_path, notices) = (["pg_catalog".to_owned()], Mutex::default());
+    let spill_space = work.context.spill_space.clone();
+    let context = DdlContext { notices: &notices, search_path: &search_path, spill_space, ..*work.context };
+    for parsed in &alluvium_syntax::parse(&format!(include_str!("earthdistance.sql"), own = own, cube = cube))? {
+        let Statement::Ddl(statement) = &parsed.ast else { return Err(SqlError::internal("the script has only DDL")) };
+        run_in_script(work, &context, statement)?;
+    }
+    work.refresh()?;
+    let member = |kind, oid, privileges: &[Grant]| ExtensionMember {
+        kind,
+        oid,
+        initial_privileges: privileges.to_vec(),
+        is_dumped: false,
+    };
+    let functions =
+        work.catalog.functions().filter(|found| found.schema == schema && before.function(found.oid).is_none());
+    let mut members: Vec<_> =
+        functions.map(|found| member(Securable::Function, found.oid, &found.privileges)).collect();
+    let types =
+        work.catalog.custom_types().filter(|found| found.schema == schema && before.custom_type(found.oid).is_none());
+    members.extend(types.map(|found| member(Securable::Type, found.oid, &found.privileges)));
+    members.sort_by_key(|member| member.oid);
+    Ok(members)
+}
