@@ -14,6 +14,7 @@ CREATE EXTENSION citext;
 CREATE EXTENSION hstore;
 CREATE EXTENSION ltree;
 CREATE EXTENSION vector;
+CREATE EXTENSION earthdistance CASCADE;
 CREATE EXTENSION IF NOT EXISTS pg_trgm;
 
 ## Queries
@@ -654,6 +655,13 @@ DROP EXTENSION pg_cron;
 
 = Types of the extensions citext, hstore and ltree
 SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a', 'a.b'::ltree ~ '*.b';
+
+= Geometric types
+SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';
+
+= The extensions cube and earthdistance
+SELECT '(1,2),(3,4)'::cube @> '(2,3)', earth_distance(ll_to_earth(48, 11), ll_to_earth(52, 13));
+
 = Types of the extension vector
 SELECT '[1,2]'::vector <-> '[4,6]', '[1,2]'::halfvec <=> '[2,1]', '{1:2}/5'::sparsevec <#> '{1:3}/5', B'10' <~> B'11';
 
