@@ -116,8 +116,8 @@ INSERT INTO app.talk VALUES (1, '[9,10)', 'top.food', 'Cafés of Paris');
 CREATE EXTENSION earthdistance SCHEMA app CASCADE;
 CREATE TABLE app.venue (spot point, halls box[], outline polygon, place app.earth, EXCLUDE USING gist (outline WITH &&));
 CREATE INDEX venue_spot ON app.venue USING spgist (spot kd_point_ops);
-CREATE INDEX venue_place ON app.venue USING gist (app.ll_to_earth(spot[1], spot[0]));
-INSERT INTO app.venue VALUES ('(11.5,48.1)', '{(1,1),(0,0);(3,3),(2,2)}', '((0,0),(4,0),(0,3))', app.ll_to_earth(0, 0));
+CREATE INDEX venue_place ON app.venue USING gist (place);
+INSERT INTO app.venue VALUES ('(11.5,48.1)', '{(1,1),(0,0);(3,3),(2,2)}', '((0,0),(4,0),(0,3))', '(6378168,0,0)');
 CREATE FUNCTION app.widest(OUT width int) LANGUAGE plpgsql STABLE SET plpgsql.variable_conflict = use_column AS $$
 DECLARE
     box app.boxes%ROWTYPE; -- The table is restored after the function.

@@ -58,7 +58,10 @@ pub(crate) const fn by_name(function: ScalarFunction) -> ScalarFunction {
 
 /// Immutable, strict functions. A line is `"name" | "other name" (argument: Type, …) -> Type = expression;`. The expression may use `?`.
 macro_rules! signatures {
-    ($($($name:literal)|+ $arguments:tt -> $result:ty = $body:expr;)*) => {
+    ($($($name:literal)|+ ($($arguments:tt)*) -> $result:ty = $body:expr;)*) => {
+        $crate::geometry::signature::signatures!(@all $([$($name)+] ($($arguments)*) $result, $body;)*)
+    };
+    (@all $([$($name:literal)+] $arguments:tt $result:ty, $body:expr;)*) => {
         &[$($($crate::geometry::signature::signatures!(@one $name $arguments $result, $body),)+)*]
     };
     (@one $name:literal ($($argument:ident: $of:ty),+) $result:ty, $body:expr) => {{
