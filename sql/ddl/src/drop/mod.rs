@@ -326,6 +326,14 @@ impl DdlTransaction<'_> {
             }
             at += 1;
         }
+        // A check is a part of its domain, even if it was found through a function that it calls.
+        for at in 0..targets.len() {
+            if let Target::DomainCheck(domain, _) = targets[at].0
+                && targets.iter().any(|(other, _)| *other == Target::Type(domain))
+            {
+                targets[at].1 = Reason::Part;
+            }
+        }
         // Whatever was waited for may have changed meanwhile; what is locked now stays.
         self.refresh()?;
         Ok(targets)
