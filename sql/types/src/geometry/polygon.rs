@@ -34,8 +34,11 @@ fn side(coordinate: f64) -> i64 {
 /// The crossing of the positive x axis by an edge: 2 upwards, -2 downwards, and half of that if the edge begins or ends on the axis.
 /// `None` if the edge passes through the origin.
 fn half_turns(from: Point, to: Point) -> Result<Option<i64>> {
-    let rise = side(to.y) - side(from.y);
-    let is_right = match (side(from.y), side(to.y)) {
+    let end = side(to.y);
+    // As in PostgreSQL, an edge that begins at NaN comes from the other side of the axis, or from above.
+    let start = if from.y.is_nan() { 1 - 2 * end.max(0) } else { side(from.y) };
+    let rise = end - start;
+    let is_right = match (start, end) {
         (_, 0) if to.x.near_zero() => return Ok(None),
         (0, 0) => {
             let is_aside = if to.x.above(0.0) { from.x.above(0.0) } else { from.x.below(0.0) };
@@ -52,7 +55,7 @@ fn half_turns(from: Point, to: Point) -> Result<Option<i64>> {
             if cross.near_zero() {
                 return Ok(None);
             }
-            cross.is_nan() || side(cross) != side(to.y)
+            cross.is_nan() || side(cross) != end
         }
     };
     Ok(Some(if is_right { rise } else { 0 }))
