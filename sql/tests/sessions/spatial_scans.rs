@@ -122,6 +122,15 @@ fn shapes_share_an_index_with_scalars_and_follow_writes() {
 }
 
 #[test]
+fn the_neighbours_of_partitions_are_merged() {
+    let setup = "create table t (id int, p point) partition by hash (id); create index on t using gist (p);
+        create table even partition of t for values with (modulus 2, remainder 0);
+        create table odd partition of t for values with (modulus 2, remainder 1);
+        insert into t select n, point(sin(n), cos(n * 3)) from generate_series(1, 500) n";
+    check(&[setup], &[("select id from t order by p <-> '(0.1,0.2)' limit 20", &["Merge Append", "Order By"])]);
+}
+
+#[test]
 fn a_search_reads_few_entries() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let mut session = connect(&server(temporary.path()));

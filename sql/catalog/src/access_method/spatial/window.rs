@@ -85,7 +85,10 @@ impl CodeWindow {
 
     /// Its least code above another. The codes above that one form a cell for each of its zero bits.
     pub fn next_after(&self, code: u128) -> Option<u128> {
-        let zeros = (0..self.grid.code_bits()).filter(|bit| code >> bit & 1 == 0);
+        // A cell keeps the bits above its own, so none helps below the highest bit at which the code leaves the window.
+        let beyond = |mask: &u128| (code & mask) ^ (code & mask).clamp(self.ends[0] & mask, self.ends[1] & mask);
+        let lowest = self.masks.iter().map(beyond).fold(1, |all, own| all | own).ilog2();
+        let zeros = (lowest..self.grid.code_bits()).filter(|bit| code >> bit & 1 == 0);
         let mut cells = zeros.map(|bit| ((code >> bit | 1) << bit, ones(bit)));
         let (first, _) = cells.find(|(first, free)| self.meets(*first, first | free))?;
         Some(self.masks.iter().fold(0, |next, mask| next | (first & mask).max(self.ends[0] & mask)))

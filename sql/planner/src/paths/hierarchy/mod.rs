@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{KeySource, Oid, PartitionStrategy, Table};
+use alluvium_types::functions::Intrinsic;
 use alluvium_types::functions::{FunctionRef, MEMBER_LOCATOR};
 use alluvium_types::{DataType, Datum};
 use conditions::Operands;
@@ -79,7 +80,12 @@ impl Planner<'_> {
             let key = key.ordered_by().0;
             matches!(key, Scalar::Column { .. }) || self.is_indexed_expression(scan, key)
         };
-        let demand = Demand { order: leading(order, is_safe), ..demand };
+        // The indexes of the members may give the order of a distance.
+        let is_distance = |key: &Scalar| {
+            matches!(key, Scalar::Call { function, args, .. } if function.intrinsic() == Some(Intrinsic::Distance)
+                && args.iter().all(|arg| is_safe(arg) || arg.is_stable_constant()))
+        };
+        let demand = Demand { order: leading(order, |key| is_safe(key) || is_distance(key)), ..demand };
         let constants = match demand.order {
             [] => ColumnSet::default(),
             _ => self.constant_columns(&Rel::Scan(scan.clone()).filtered(predicates.to_vec())),
