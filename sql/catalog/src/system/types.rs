@@ -107,7 +107,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let base = DataType::new(info.base);
         let is_wanted = context.wants(base.oid(), info.name)
             || context.wants_oid(info.array_oid)
-            || base.element().is_some_and(|element| context.wants_oid(element.oid()));
+            || base.subscripted().is_some_and(|element| context.wants_oid(element.oid()));
         if !is_wanted {
             continue;
         }
