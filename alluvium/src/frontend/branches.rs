@@ -21,6 +21,7 @@ use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;
 use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::slots::SlotTask;
+use crate::frontend::vector_steps::VectorStepTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -58,6 +59,7 @@ struct SqlHost {
     /// Shows the running computes in the console.
     observed: Mutex<HashMap<BranchId, Registration>>,
     auto_analyze: Mutex<HashMap<BranchId, AutoAnalyzeTask>>,
+    vector_steps: Mutex<HashMap<BranchId, VectorStepTask>>,
     subscriptions: Mutex<HashMap<BranchId, Option<Launcher>>>,
     slots: Mutex<HashMap<BranchId, SlotTask>>,
 }
@@ -94,6 +96,7 @@ impl BranchHost for SqlHost {
         sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
         self.auto_analyze.lock().insert(branch.id, AutoAnalyzeTask::start(&server));
+        self.vector_steps.lock().insert(branch.id, VectorStepTask::start(&server));
         self.slots.lock().insert(branch.id, SlotTask::start(&server));
         Ok(Hosted::new(server))
     }
@@ -105,6 +108,7 @@ impl BranchHost for SqlHost {
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
         self.subscriptions.lock().remove(&branch);
         self.auto_analyze.lock().remove(&branch);
+        self.vector_steps.lock().remove(&branch);
         self.slots.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
         let temporary = self.settings.temporary(branch);
@@ -131,6 +135,7 @@ impl Branches {
                 settings,
                 observed: Mutex::default(),
                 auto_analyze: Mutex::default(),
+                vector_steps: Mutex::default(),
                 slots: Mutex::default(),
                 subscriptions: Mutex::default(),
             },

@@ -24,6 +24,7 @@ use crate::admin::{observed, sampler};
 use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::branches::{BranchSettings, Branches};
 use crate::frontend::slots::SlotTask;
+use crate::frontend::vector_steps::VectorStepTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
 
@@ -114,8 +115,9 @@ impl Host for PostgresHost {
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         let auto_analyze = AutoAnalyzeTask::start(&server);
+        let vector_steps = VectorStepTask::start(&server);
         let slots = SlotTask::start(&server);
-        Ok(Front { server, stop, serving, auto_analyze, slots, subscriptions, _observed, branches })
+        Ok(Front { server, stop, serving, auto_analyze, vector_steps, slots, subscriptions, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

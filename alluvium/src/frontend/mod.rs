@@ -11,6 +11,7 @@ mod slots;
 mod stores;
 mod subscriptions;
 pub mod timeline;
+mod vector_steps;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ use tokio::task::JoinHandle;
 use self::auto_analyze::AutoAnalyzeTask;
 use self::branches::Branches;
 use self::slots::{SlotArguments, SlotTask};
+use self::vector_steps::VectorStepTask;
 use crate::admin::observed;
 use crate::options::autovacuum::AutovacuumArguments;
 use crate::options::certificates::TlsArguments;
@@ -181,6 +183,7 @@ pub struct Front {
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
     auto_analyze: AutoAnalyzeTask,
+    vector_steps: VectorStepTask,
     subscriptions: Option<Launcher>,
     slots: SlotTask,
     /// Shows it in the console.
@@ -257,6 +260,7 @@ impl FrontEnd for Front {
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
         drop(self.auto_analyze);
+        drop(self.vector_steps);
         drop(self.subscriptions);
         drop(self.slots);
         // There is no receiver any more only when serving has ended by itself.

@@ -150,6 +150,8 @@ pub mod class {
     pub const SUBSCRIPTION: Oid = 6100;
     /// `pg_database`
     pub const DATABASE: Oid = 1262;
+    /// `pg_am`
+    pub const ACCESS_METHOD: Oid = 2601;
     /// `pg_opclass`
     pub const OPERATOR_CLASS: Oid = 2616;
     /// `pg_opfamily`

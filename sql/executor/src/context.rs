@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
-use super::operators::{Counters, CteState, MemoizeCache};
+use super::operators::{Counters, CteState, MemoizeCache, SortBound};
 use super::row_writer::postponed::PostponedRows;
 use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext, Written};
@@ -84,6 +84,8 @@ pub(crate) struct Context {
     pub(super) rows_affected: Cell<u64>,
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) counters: Counters,
+    /// The bound of the innermost sort that is reading from vector scans.
+    pub(super) sort_bound: Cell<SortBound>,
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
     /// The last answer of [`Context::capture_of`].
@@ -121,6 +123,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
             counters: Counters::default(),
+            sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
             last_capture: Cell::new(None),
@@ -150,6 +153,7 @@ impl Context {
             rows_affected: Cell::new(0),
             measured: None,
             counters: Counters::default(),
+            sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
             last_capture: Cell::new(None),

@@ -61,6 +61,11 @@ impl Window {
         Some(rows)
     }
 
+    /// Begins a new series of rows. It is loaded at once if pages have been missed since the thread had so many `waits`.
+    pub(crate) fn renew(&mut self, waits: u64) {
+        (self.waits, self.covered) = (self.waits.min(waits), 0);
+    }
+
     /// Makes the check after so many rows, the current one included, the next one.
     pub fn cover(&mut self, rows: usize) {
         self.covered = u32::try_from(rows.saturating_sub(1)).unwrap_or(u32::MAX);

@@ -122,6 +122,8 @@ pub(crate) struct Planner<'c> {
     has_barriers: bool,
     /// The left side's columns, while the right side of a parameterized join is lowered.
     lookup_columns: ColumnSet,
+    /// The subtree is planned for a top-N sort by a distance: see [`paths::nearest`].
+    is_approximate: bool,
 }
 
 impl<'c> Planner<'c> {
@@ -147,6 +149,7 @@ impl<'c> Planner<'c> {
             reads_members: false,
             has_barriers: false,
             lookup_columns: ColumnSet::default(),
+            is_approximate: false,
         }
     }
 }

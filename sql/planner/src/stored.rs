@@ -99,9 +99,16 @@ pub fn index_reads(index: &Index, table: &Table, column: usize, eval: &EvalConte
 /// generated columns, triggers and the partition constraint.
 pub fn needed_for_changes(table: &Table, column: usize, eval: &EvalContext) -> bool {
     table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column))
-        || table.indexes.iter().any(|index| index_reads(index, table, column, eval))
+        || table.indexes.iter().any(|index| index_needs(index, table, column, eval))
         || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
         || table.is_partition()
         || table.columns.iter().any(|column| column.generated.is_some())
         || !table.triggers.is_empty()
+}
+
+/// [`index_reads`], but for the vector of a vector index: a writer reads that itself, in the rare case that it needs it.
+fn index_needs(index: &Index, table: &Table, column: usize, eval: &EvalContext) -> bool {
+    index.columns_besides_vector().iter().any(|indexed| indexed.column == column)
+        || index.stored_columns().contains(&column)
+        || !index.is_plain() && BoundIndex::of(index, table, eval).map_or(true, |bound| bound.reads(column))
 }

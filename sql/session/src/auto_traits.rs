@@ -44,5 +44,6 @@ const _: fn(&Server) = check_fields!(
     history,
     slots,
     defaults,
-    auto_analyze
+    auto_analyze,
+    step_sessions
 );

@@ -87,6 +87,8 @@ pub struct SessionContext {
     pub(super) own: Weak<SessionContext>,
     /// Whether the running transaction has done more than point work.
     pub(super) heavy: AtomicBool,
+    /// The steps of vector indexes that the transaction owes. It is heavy if there are any.
+    pub(super) owed_steps: Mutex<crate::maintenance::vector_indexes::OwedSteps>,
     /// Whether a statement is running on a socket thread.
     pub(super) is_quick: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
@@ -165,6 +167,7 @@ impl SessionContext {
             past: Mutex::default(),
             own,
             heavy: AtomicBool::new(false),
+            owed_steps: Mutex::default(),
             is_quick: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             tid_aliases: OnceLock::new(),

@@ -47,13 +47,13 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-mod auto_analyze;
 mod auto_traits;
 mod context;
 mod copy;
 mod cursors;
 mod format;
 mod jobs;
+mod maintenance;
 mod monitoring;
 mod nested;
 mod notifications;
@@ -83,12 +83,13 @@ use alluvium_executor::table::RowIds;
 use alluvium_storage::Lsn;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use alluvium_types::functions::system::information::{EngineTable, StatementTotals};
-pub use auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
 pub use context::SessionContext;
 pub use copy::stores::NamedStores;
 pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
 pub use jobs::{JobRun, JobStatus, Scheduler};
+pub use maintenance::auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
+pub use maintenance::vector_indexes::{StepRound, VectorStepper};
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;
@@ -144,6 +145,7 @@ pub struct Server {
     /// Settings of every session, below those of its database and role.
     defaults: Vec<(String, String)>,
     auto_analyze: AutoAnalyzeSettings,
+    step_sessions: maintenance::vector_indexes::StepSessions,
 }
 
 impl Server {
@@ -174,6 +176,7 @@ impl Server {
             stores: None,
             defaults: Vec::new(),
             auto_analyze: AutoAnalyzeSettings::default(),
+            step_sessions: Default::default(),
             clock,
             temporary_directory: Arc::from(temporary_directory),
             free_bytes: |_| None,

@@ -309,6 +309,24 @@ impl SessionFunctions for SessionContext {
         self.restricted(owner, run)
     }
 
+    fn vector_settings(&self) -> alluvium_types::functions::VectorSettings {
+        SessionContext::vector_settings(self)
+    }
+
+    fn vector_recall(
+        self: Arc<Self>,
+        index: u32,
+        samples: i32,
+        neighbours: i32,
+        context: &EvalContext,
+    ) -> Result<Vec<alluvium_types::Row>> {
+        self.measure_recall(index, (samples, neighbours), context)
+    }
+
+    fn owe_vector_step(&self, table: u32, index: u32) {
+        self.owe_step(table, index);
+    }
+
     fn require_unrestricted(&self, action: &str) -> Result<()> {
         SessionContext::require_unrestricted(self, action)
     }

@@ -95,9 +95,16 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             if !number.is_finite() || number < least {
                 return Err(invalid(definition, value));
             }
-            if number > 1.0 && definition.name.ends_with("similarity_threshold") {
-                let message =
-                    format!("{number} is outside the valid range for parameter \"{}\" (0 .. 1)", definition.name);
+            let (min, max) = match definition.name {
+                "hnsw.scan_mem_multiplier" => (1.0, 1000.0),
+                name if name.ends_with("similarity_threshold") => (0.0, 1.0),
+                _ => (least, f64::MAX),
+            };
+            if !(min..=max).contains(&number) {
+                let message = format!(
+                    "{number} is outside the valid range for parameter \"{}\" ({min} .. {max})",
+                    definition.name
+                );
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             number.to_string()

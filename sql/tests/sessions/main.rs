@@ -13,6 +13,7 @@ mod limits;
 mod plan_settings;
 mod spatial_scans;
 mod system_searches;
+mod vector_indexes;
 
 #[path = "../../../tests/harness/scripts.rs"]
 mod scripts;

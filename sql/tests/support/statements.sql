@@ -450,6 +450,15 @@ CREATE INDEX item_brin ON item USING brin (id);
 = USING gist
 CREATE INDEX item_gist ON item USING gist (to_tsvector('english', name));
 
+= USING hnsw and ivfflat, which build the same vector index
+CREATE EXTENSION IF NOT EXISTS vector;
+CREATE TABLE embedded (tenant int, v vector(3));
+CREATE INDEX embedded_hnsw ON embedded USING hnsw (tenant, v vector_cosine_ops);
+CREATE INDEX embedded_ivfflat ON embedded USING ivfflat (v vector_l2_ops) WITH (lists = 10);
+
+~ Storage parameters of hnsw
+ALTER INDEX embedded_hnsw SET (m = 24, ef_construction = 100);
+
 = USING spgist
 CREATE INDEX item_spgist ON item USING spgist (name);
 
@@ -732,6 +741,9 @@ EXPLAIN (FORMAT yaml) SELECT * FROM item;
 = ANALYZE, VACUUM ANALYZE, SKIP_LOCKED
 ANALYZE (SKIP_LOCKED) item, sale;
 VACUUM ANALYZE item;
+
+= VACUUM of a table with a vector index
+VACUUM embedded;
 
 ~ VACUUM and its other options
 VACUUM FULL item;

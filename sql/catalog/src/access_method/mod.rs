@@ -1,12 +1,13 @@
 //! Index access methods. The planner and the executor know an index only as a list of [`KeyColumn`]s and an [`AccessMethod`].
 //!
-//! Every index is one tree. Its method decides what the key of an entry begins with, and offers some of three searches:
+//! Every index is one tree. Its method decides what the key of an entry begins with, and offers some of four searches:
 //!
 //! | search | declared by | gives |
 //! |---|---|---|
 //! | ranges of entries | [`AccessMethod::ranges`] | exactly the matching rows, in the order of the index |
 //! | conditions | [`AccessMethod::answers`] | [`RowKeys`] of at least the matching rows, which are rechecked |
 //! | nearest neighbours | [`AccessMethod::orders_by`] | [`Neighbours`], which are sorted by their true distances |
+//! | approximate neighbours | [`AccessMethod::approximates`] | rows that are likely to be near, from the cells of a vector index |
 //!
 //! Expressions, partial indexes, uniqueness, lists of keys and combinations of indexes are the same for all methods, and are not here.
 
@@ -17,6 +18,7 @@ mod key_column;
 pub mod posting_lists;
 mod row_keys;
 pub(crate) mod spatial;
+mod vector;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Statement};
@@ -53,6 +55,11 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
 
     /// Whether [`AccessMethod::nearest`] takes the distance `key operator value`, which must be a floating-point number.
     fn orders_by(&self, _key: &KeyColumn, _operator: Intrinsic, _value: DataType) -> bool {
+        false
+    }
+
+    /// Whether the index estimates the distance `key operator value`, for a vector scan.
+    fn approximates(&self, _key: &KeyColumn, _operator: Intrinsic, _value: DataType) -> bool {
         false
     }
 
@@ -155,6 +162,7 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
         IndexMethod::BTree | IndexMethod::Brin => &btree::BTree,
         IndexMethod::Hash => &hash::Hash,
         IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist => &inverted::Inverted,
+        IndexMethod::Hnsw | IndexMethod::Ivfflat => &vector::Vector,
     }
 }
 

@@ -146,10 +146,10 @@ impl Table {
         std::iter::once(self.tree).chain(self.out_of_line).chain(self.indexes.iter().map(|index| index.tree()))
     }
 
-    /// Whether a column belongs to the primary key or an index.
+    /// Whether a column belongs to the primary key or an index, other than as the vector of a vector index.
     pub fn is_indexed(&self, column: usize) -> bool {
         self.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column))
-            || self.indexes.iter().any(|index| index.columns.iter().any(|indexed| indexed.column == column))
+            || self.indexes.iter().any(|index| index.columns_besides_vector().iter().any(|own| own.column == column))
     }
 
     /// Position of the (not dropped) column of this name.
@@ -383,9 +383,17 @@ pub enum IndexMethod {
     Gist,
     /// The same, with other operator classes.
     SpGist,
+    /// Cells of near vectors, and no graph: see [`crate::access_method`].
+    Hnsw,
+    /// The same structure, with other settings.
+    Ivfflat,
 }
 
 impl IndexMethod {
+    /// All methods.
+    pub const ALL: [Self; 8] =
+        [Self::BTree, Self::Hash, Self::Gist, Self::Gin, Self::SpGist, Self::Brin, Self::Hnsw, Self::Ivfflat];
+
     /// Its name in `pg_am`.
     pub fn name(self) -> &'static str {
         match self {
@@ -395,6 +403,8 @@ impl IndexMethod {
             Self::Gin => "gin",
             Self::Gist => "gist",
             Self::SpGist => "spgist",
+            Self::Hnsw => "hnsw",
+            Self::Ivfflat => "ivfflat",
         }
     }
 }

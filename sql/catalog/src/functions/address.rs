@@ -160,6 +160,11 @@ impl Address<'_> {
                     .schema_of_builtin(found.extension)
                     .map(|schema| Found { shown, ..Found::named(kind, Some(schema), &found.name) })
             }
+            class::ACCESS_METHOD => {
+                let method = crate::IndexMethod::ALL.into_iter().find(|method| method.oid() == oid);
+                let method = method.filter(|method| catalog.schema_of_builtin(method.extension()).is_some());
+                method.map(|method| Found::named("access method", None, method.name()))
+            }
             class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
                 let builtin = crate::system::builtin_operator(oid).map(alluvium_types::functions::FunctionRef::builtin);
                 let own = catalog.operator(oid).map(|operator| operator.schema);

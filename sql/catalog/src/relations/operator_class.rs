@@ -1,7 +1,9 @@
 //! Operator classes of GIN, GiST and SP-GiST. These methods store an inverted index, and a class names the [`TermClass`] of a column.
+//! The classes of vector indexes name a distance instead.
 
 use std::sync::LazyLock;
 
+use alluvium_types::functions::extensions::vector::Metric;
 use alluvium_types::functions::extensions::{ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, Category, DataType};
 
@@ -32,7 +34,10 @@ pub struct OperatorClass {
     pub is_default: bool,
     /// The extension that it belongs to.
     pub extension: Option<&'static str>,
+    /// The terms of a value. A class that has a metric has none, whatever this is.
     pub terms: TermClass,
+    /// The distance of a class of `hnsw` or `ivfflat`.
+    pub metric: Option<Metric>,
 }
 
 /// The classes of extensions are numbered from here, each followed by its family.
@@ -74,23 +79,25 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
         is_default,
         extension: None,
         terms,
+        metric: None,
     }));
     for extension in EXTENSIONS {
         for class in extension.operator_classes {
             let terms = match class.entries {
                 ClassEntries::Ordered => continue,
-                ClassEntries::Scalar => T::Scalar,
+                ClassEntries::Scalar | ClassEntries::Vector(_) => T::Scalar,
                 ClassEntries::Trigrams => T::Trigrams,
                 ClassEntries::Keys => T::Jsonb,
                 ClassEntries::Path => T::Path,
                 ClassEntries::Extent => T::Extent,
             };
-            let method = [Gin, Gist].into_iter().find(|method| method.name() == class.method);
+            let metric = if let ClassEntries::Vector(metric) = class.entries { Some(metric) } else { None };
+            let method = IndexMethod::ALL.into_iter().find(|method| method.name() == class.method);
             let method = method.expect("an operator class of an extension names its access method");
             let input = if class.input.array { ArrayOf(class.input.base) } else { Base(class.input.base) };
             let (oid, is_default) = (FIRST_EXTENSION_OID + 2 * all.len() as Oid, class.is_default);
             let (name, extension) = (class.name.to_owned(), Some(extension.name));
-            all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms });
+            all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms, metric });
         }
     }
     all
@@ -117,7 +124,7 @@ impl OperatorClass {
     /// The class of a column of an index; `None` unless the index is inverted.
     pub fn of_column(index: &Index, table: &Table, at: usize) -> Option<&'static Self> {
         match index.classes.iter().find(|(of, _)| *of == at) {
-            _ if index.is_by_value() => None,
+            _ if index.is_by_value() || index.is_prefix(at) => None,
             Some((_, name)) => Self::named(index.method, name),
             None => Self::default_for(index.method, index.data_type(table, &index.columns[at])),
         }
@@ -129,6 +136,9 @@ impl OperatorClass {
         let DataType { base, array, .. } = data_type;
         let is_multirange = base.info().name.ends_with("multirange");
         match self.input {
+            Input::Base(BaseType::Bit) if self.metric.is_some() => {
+                !array && matches!(base, BaseType::Bit | BaseType::Varbit)
+            }
             Input::Base(own) => {
                 !array && (own == base || matches!((own, base), (Text, Varchar | Citext) | (Inet, Cidr)))
             }

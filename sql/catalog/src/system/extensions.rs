@@ -10,7 +10,7 @@ use alluvium_types::{Array, DataType, Datum, TYPES};
 use super::SystemContext;
 use super::routines::{operators, with_extensions};
 use super::rows::{Rows, oid_array, row, system_views, text_array_or_null};
-use crate::{Oid, OperatorClass, class};
+use crate::{IndexMethod, Oid, OperatorClass, class};
 
 system_views! { "pg_catalog"
     3079 pg_extension = pg_extension {
@@ -57,7 +57,8 @@ fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
     let ordered = super::operator_classes::extension_classes().flat_map(|(_, oid, extension)| {
         [(class::OPERATOR_CLASS, oid, Some(extension)), (class::OPERATOR_FAMILY, oid + 1, Some(extension))]
     });
-    let all = types.chain(functions).chain(operators).chain(classes).chain(ordered);
+    let methods = IndexMethod::ALL.map(|method| (class::ACCESS_METHOD, method.oid(), method.extension()));
+    let all = types.chain(methods).chain(functions).chain(operators).chain(classes).chain(ordered);
     all.filter_map(|(class, oid, extension)| Some((class, oid, extension?)))
 }
 

@@ -30,15 +30,6 @@ system_views! { "pg_catalog"
 /// `pg_am.oid` of B-trees.
 const BTREE: Oid = 403;
 
-/// `pg_am.oid` of inverted indexes.
-const GIN: Oid = 2742;
-
-/// `pg_am.oid` of GiST.
-pub(super) const GIST: Oid = 783;
-
-/// `pg_am.oid` of SP-GiST.
-pub(super) const SPGIST: Oid = 4000;
-
 /// `pg_opclass.oid` of the class that hashes enums.
 pub(super) const HASH_ENUM_CLASS: Oid = 10_070;
 
@@ -138,26 +129,42 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
 pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
     OperatorClass::all().iter().filter_map(|class| {
         let schema = catalog.schema_of_builtin(class.extension)?;
-        let method = match class.method {
-            IndexMethod::Gin => GIN,
-            IndexMethod::SpGist => SPGIST,
-            _ => GIST,
-        };
-        Some((class, method, schema))
+        Some((class, class.method.oid(), schema))
     })
 }
 
-fn pg_am(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+impl IndexMethod {
+    /// `pg_am.oid`
+    pub fn oid(self) -> Oid {
+        match self {
+            Self::BTree => BTREE,
+            Self::Hash => 405,
+            Self::Gist => 783,
+            Self::Gin => 2742,
+            Self::SpGist => 4000,
+            Self::Brin => 3580,
+            Self::Hnsw | Self::Ivfflat => {
+                let mut methods = EXTENSIONS.iter().flat_map(|extension| extension.access_methods);
+                methods.find(|(name, _)| *name == self.name()).expect("an extension has the method").1
+            }
+        }
+    }
+}
+
+fn pg_am(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     row!(rows, oid: 2u32, amname: "heap", amhandler: 3u32, amtype: "t");
-    for (oid, name, handler) in [
-        (BTREE, "btree", 330u32),
-        (405, "hash", 331),
-        (GIST, "gist", 332),
-        (GIN, "gin", 333),
-        (SPGIST, "spgist", 334),
-        (3580, "brin", 335),
-    ] {
-        row!(rows, oid: oid, amname: name, amhandler: handler, amtype: "i");
+    for method in IndexMethod::ALL {
+        let handler = match method {
+            _ if context.catalog.schema_of_builtin(method.extension()).is_none() => continue,
+            IndexMethod::BTree => 330u32,
+            IndexMethod::Hash => 331,
+            IndexMethod::Gist => 332,
+            IndexMethod::Gin => 333,
+            IndexMethod::SpGist => 334,
+            IndexMethod::Brin => 335,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat => 0,
+        };
+        row!(rows, oid: method.oid(), amname: method.name(), amhandler: handler, amtype: "i");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
 use super::SystemContext;
-use super::operator_classes::{GIST, operator_class};
+use super::operator_classes::operator_class;
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
 };
@@ -83,10 +83,6 @@ system_views! { "pg_catalog"
 
 /// `pg_am.oid` of what tables are shown to be, and of indexes.
 const HEAP: Oid = 2;
-const BTREE: Oid = 403;
-const HASH: Oid = 405;
-const BRIN: Oid = 3580;
-const GIN: Oid = 2742;
 /// Bytes of a page, for `relpages`.
 const PAGE_BYTES: f64 = 8192.0;
 
@@ -134,14 +130,7 @@ fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn access_method(index: &TableIndex) -> Oid {
-    match index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method) {
-        IndexMethod::BTree => BTREE,
-        IndexMethod::Hash => HASH,
-        IndexMethod::Brin => BRIN,
-        IndexMethod::Gin => GIN,
-        IndexMethod::Gist => GIST,
-        IndexMethod::SpGist => super::operator_classes::SPGIST,
-    }
+    index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).oid()
 }
 
 /// `relpersistence`: temporary relations are those in temporary schemas. Indexes and sequences follow their table.
@@ -413,7 +402,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked()),
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
-                indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
+                indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value() && !index.is_prefix(at)) {
                     Some(inverted) => crate::OperatorClass::of_column(inverted, table, at).map_or(0, |class| class.oid),
                     None => operator_class(data_type(&columns[at]), index.class(at)),
                 })),

@@ -7,7 +7,7 @@ use alluvium_catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
 use alluvium_syntax::ast::{Exclusion, OperatorName};
 use alluvium_types::functions::Overloads;
 
-use crate::indexes::index::{column_names, index_method};
+use crate::indexes::index::column_names;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::DdlTransaction;
 
@@ -20,9 +20,11 @@ impl DdlTransaction<'_> {
         written: &Exclusion,
         deferral: Deferral,
     ) -> Result<()> {
-        let method = index_method(written.method.as_ref())?;
+        let method = self.index_method(written.method.as_ref())?;
         let refused = match method {
-            IndexMethod::Gin | IndexMethod::Brin => Some("exclusion constraints"),
+            IndexMethod::Gin | IndexMethod::Brin | IndexMethod::Hnsw | IndexMethod::Ivfflat => {
+                Some("exclusion constraints")
+            }
             IndexMethod::Hash | IndexMethod::SpGist if written.elements.len() > 1 => Some("multicolumn indexes"),
             _ => None,
         };

@@ -10,7 +10,7 @@ use alluvium_executor::Reservation;
 use alluvium_executor::entry_sorter::EntrySorter;
 use alluvium_executor::table::{
     ColumnDecoder, IndexAccess, LoadingOutOfLine, OutOfLineLoader, OutOfLineValues, RowCodec, RunContext, TableAccess,
-    UniqueKey, WriteContext,
+    UniqueKey, VectorBuilder, WriteContext,
 };
 use alluvium_planner::stored::index_reads;
 use alluvium_storage::row::RowEncoder;
@@ -243,6 +243,15 @@ impl DdlTransaction<'_> {
         loader.finish()
     }
 
+    fn load_vectors(&self, mut loader: Box<dyn BulkLoader>, vectors: VectorBuilder) -> Result<()> {
+        let mut done = 0;
+        vectors.finish(&mut |key, value| {
+            self.report_row(&mut done);
+            Ok(loader.push(key, value)? == BulkPush::Added)
+        })?;
+        loader.finish()
+    }
+
     /// 23505 of an index that cannot be built, from the one of a row that would be inserted.
     pub fn not_unique(&self, violation: SqlError, index: &str) -> SqlError {
         let fields = violation.fields();
@@ -261,16 +270,23 @@ struct IndexBuilder {
     eval: Arc<alluvium_types::functions::EvalContext>,
     access: IndexAccess,
     sorter: EntrySorter,
+    /// Takes the place of the sorter in a vector index.
+    vectors: Option<VectorBuilder>,
     entry: Vec<u8>,
 }
 
 impl IndexBuilder {
     fn new(work: &DdlTransaction<'_>, table: &Table, index: &Arc<Index>) -> Self {
         let eval = Arc::clone(work.context.eval);
-        Self { access: IndexAccess::new(table, index, &eval), eval, sorter: work.sorter(), entry: Vec::new() }
+        let access = IndexAccess::new(table, index, &eval);
+        let vectors = VectorBuilder::new(&access, table, &eval, &work.context.spill_space);
+        Self { access, eval, sorter: work.sorter(), vectors, entry: Vec::new() }
     }
 
     fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {
+        if let Some(vectors) = &mut self.vectors {
+            return vectors.push(&self.access, &self.eval, key, row);
+        }
         let sorter = &mut self.sorter;
         self.access.for_each_entry(&self.eval, row, key, &mut self.entry, &mut |stands, entry| {
             sorter.push(entry, &self.access.entry_value(stands, row, key))
@@ -281,6 +297,9 @@ impl IndexBuilder {
     fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let (access, codec) = (self.access, RowCodec::new(table));
         let loader = access.bulk_load(&work.statement())?;
+        if let Some(vectors) = self.vectors {
+            return work.load_vectors(loader, vectors);
+        }
         work.load(loader, self.sorter, |entry, value| {
             let mut row = Row::new();
             match work.statement().get(table.tree, access.row_key(entry, value)?)? {
@@ -296,6 +315,9 @@ impl IndexBuilder {
     fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let name = self.access.index().name.clone();
         let loader = self.access.bulk_load(&work.statement())?;
+        if let Some(vectors) = self.vectors {
+            return work.load_vectors(loader, vectors);
+        }
         work.load(loader, self.sorter, |_, _| {
             Ok(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))
                 .of_table(table.schema, &table.name)

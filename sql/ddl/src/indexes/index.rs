@@ -10,6 +10,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, DataType};
 
+use super::vector_definition::{check_vector_index, check_vector_options, exact_search_warning};
 use crate::constraints::key_columns::MAX_KEY_COLUMNS;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
@@ -40,7 +41,7 @@ const NO_CLASS_HINT: &str =
 
 /// CREATE INDEX. Readers go on; without CONCURRENTLY, writers wait until the transaction ends.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
-    let method = index_method(statement.method.as_ref())?;
+    let method = work.index_method(statement.method.as_ref())?;
     require_btree(method, statement.unique, "unique indexes")?;
     require_btree(
         method,
@@ -74,9 +75,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
         options,
         ..Index::default()
     };
-    for column in &statement.keys {
-        work.add_index_column(&table, column, &mut index)?;
+    for (at, column) in statement.keys.iter().enumerate() {
+        let is_prefix = method.is_vector() && at + 1 < statement.keys.len();
+        work.add_key(&table, column, is_prefix, &mut index)?;
     }
+    check_vector_index(&table, &index)?;
+    check_vector_options(&index)?;
     index.include = statement.include.iter().map(|element| included_column(&table, element)).collect::<Result<_>>()?;
     work.finish_index(&table, statement.predicate.as_ref(), &mut index)?;
     let name = match &statement.name {
@@ -97,7 +101,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     };
     index.name = name;
     index.oid = work.allocate_oid_in(table.oid)?;
-    let oid = index.oid;
+    let (oid, warning) = (index.oid, exact_search_warning(&table, &index));
     let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
@@ -108,6 +112,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
         changed.indexes.push(work.build_locked(&table, index)?);
     }
     work.put_table(changed)?;
+    warning.into_iter().for_each(|message| work.warning(message));
     if statement.table.only { Ok(()) } else { work.pass_to_partitions(table.oid, oid) }
 }
 
@@ -124,18 +129,6 @@ fn require_btree(method: IndexMethod, used: bool, feature: &str) -> Result<()> {
     }
     let message = format!("access method \"{}\" does not support {feature}", method.name());
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-}
-
-pub(crate) fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
-    match name.map_or("btree", |name| &name.name) {
-        "btree" => Ok(IndexMethod::BTree),
-        "hash" => Ok(IndexMethod::Hash),
-        "brin" => Ok(IndexMethod::Brin),
-        "gin" => Ok(IndexMethod::Gin),
-        "gist" => Ok(IndexMethod::Gist),
-        "spgist" => Ok(IndexMethod::SpGist),
-        other => Err(SqlError::unsupported(format!("index method \"{other}\""))),
-    }
 }
 
 /// The position of a column after INCLUDE, where only its name may stand.
@@ -201,6 +194,17 @@ pub(crate) fn operator_class(class: &str, data_type: DataType, eval: &EvalContex
 }
 
 impl DdlTransaction<'_> {
+    /// The method of a name. Those of an extension exist only with it.
+    pub fn index_method(&self, name: Option<&Ident>) -> Result<IndexMethod> {
+        let name = name.map_or("btree", |name| &name.name);
+        let method = IndexMethod::ALL.into_iter().find(|method| method.name() == name);
+        let method = method.ok_or_else(|| SqlError::unsupported(format!("index method \"{name}\"")))?;
+        if self.catalog.schema_of_builtin(method.extension()).is_none() {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist")));
+        }
+        Ok(method)
+    }
+
     /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
     pub fn retyped_index(&mut self, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();
@@ -214,13 +218,14 @@ impl DdlTransaction<'_> {
         }
         for (at, column) in index.columns.iter().enumerate() {
             let data_type = index.data_type(table, column);
-            if !index.is_by_value() {
+            if !index.is_by_value() && !index.is_prefix(at) {
                 let class = index.classes.iter().find(|(of, _)| *of == at);
                 self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
                 require_default_class(index.method, data_type, self.context.eval)?;
             }
         }
+        check_vector_index(table, &index)?;
         self.check_exclusion_operators(table, &index)?;
         let types: Vec<DataType> = index.columns.iter().map(|column| index.data_type(table, column)).collect();
         index.collations.retain(|(at, _)| alluvium_types::functions::strings::collation::is_collatable(types[*at]));
@@ -282,6 +287,11 @@ impl DdlTransaction<'_> {
 
     /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
     pub fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
+        self.add_key(table, key, false, index)
+    }
+
+    /// `is_prefix`: the column precedes the vector of a vector index, and has the classes of a B-tree.
+    fn add_key(&mut self, table: &Table, key: &IndexElement, is_prefix: bool, index: &mut Index) -> Result<()> {
         check_class_options(index.method, &key.class_options)?;
         let (expr, collation) = match &key.expr.kind {
             ExprKind::Collate { operand, collation } => (&**operand, key.collation.as_ref().or(Some(collation))),
@@ -303,7 +313,10 @@ impl DdlTransaction<'_> {
         require_btree(index.method, key.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
         key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
         let class = key.class.as_ref().map(|class| class.name.as_str());
-        let class = if !index.is_by_value() {
+        if is_prefix && OperatorClass::all().iter().any(|own| own.method == index.method && class == Some(&*own.name)) {
+            require_btree(index.method, true, "multicolumn indexes")?;
+        }
+        let class = if !index.is_by_value() && !is_prefix {
             self.inverted_class(index.method, class, data_type)?
         } else {
             require_default_class(index.method, data_type, self.context.eval)?;

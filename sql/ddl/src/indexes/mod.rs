@@ -7,3 +7,5 @@ pub(crate) mod online_index;
 pub(crate) mod progress;
 pub(crate) mod purge;
 mod retirement;
+pub(crate) mod vector_definition;
+pub(crate) mod vector_steps;

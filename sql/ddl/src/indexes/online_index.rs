@@ -217,6 +217,13 @@ impl Build {
             let after = snapshot.scan(table.tree, range, Direction::Forward)?;
             for_each_difference(&statement, before, after, |key, old, new| {
                 rows += 1;
+                if self.access.cells().is_some() {
+                    let old = old.map(|stored| self.decode(table, &self.snapshot, stored)).transpose()?;
+                    let new = new.map(|stored| self.decode(table, &snapshot, stored)).transpose()?;
+                    let (old, new) =
+                        (old.as_deref().map(|row| (key, row)), new.as_deref().map(|row| (key, row, &[][..])));
+                    return self.access.change_vector(work.write_context(&statement), table, old, new);
+                }
                 let (old, new) =
                     (self.entries(table, &self.snapshot, key, old)?, self.entries(table, &snapshot, key, new)?);
                 let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());

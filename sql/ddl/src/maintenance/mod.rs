@@ -108,13 +108,13 @@ pub fn forbidden_in_block(statement: &Ddl) -> Option<String> {
     concurrently.then(|| statement.tag() + " CONCURRENTLY")
 }
 
-/// Whether a statement is a VACUUM without ANALYZE, which writes nothing.
+/// Whether a statement is a VACUUM without ANALYZE, which writes nothing in a read-only transaction.
 pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
     matches!(statement, Ddl::Vacuum(vacuum)
         if !vacuum.analyze_only && Options::of_vacuum(vacuum).is_ok_and(|options| !options.has("analyze")))
 }
 
-/// VACUUM and ANALYZE. Only the latter has work to do.
+/// VACUUM and ANALYZE. VACUUM only drains vector indexes.
 pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
     let options = Options::of_vacuum(statement)?;
     let analyzes = statement.analyze_only || options.has("analyze");
@@ -122,7 +122,7 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
     if statement.relations.is_empty() || relations.iter().any(|relation| !work.is_temporary(relation.schema())) {
         work.require_primary()?;
     }
-    if !statement.analyze_only {
+    if !statement.analyze_only && !drain_indexes(work, &relations, &options)? {
         let message = "VACUUM has nothing to do: old row versions are never stored in tables";
         let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
             .with_detail("Old page versions are removed automatically after the retention period.");
@@ -132,6 +132,21 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
         wait_for_tables(work, &relations)?;
     }
     if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
+}
+
+/// Drains the vector indexes of the tables that the role may maintain, and returns whether there are any.
+fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<bool> {
+    let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
+    let mut has_any = false;
+    for relation in relations {
+        if let Relation::Table(table) = relation
+            && !work.context.transaction.options().read_only
+            && may_maintain(work, table)
+        {
+            has_any |= work.drain_vector_indexes(table, wait)?;
+        }
+    }
+    Ok(has_any)
 }
 
 /// Whether the role owns a table or its database.

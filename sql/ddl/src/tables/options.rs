@@ -1,6 +1,6 @@
 //! Options in `WITH (…)`, `SET (…)` and `RESET (…)` of tables, columns, indexes and views.
 //!
-//! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views and of automatic ANALYZE have their effect.
+//! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views and of automatic ANALYZE, and `lists`, have their effect.
 //! The others are tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -27,11 +27,11 @@ enum Values {
 }
 
 fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
-    use IndexMethod::{BTree, Brin, Gin};
+    use IndexMethod::{BTree, Brin, Gin, Hnsw, Ivfflat};
     use OptionTarget::{Column, Index, Table, View};
     use Values::{Boolean, Integer, Real, Words};
     Some(match (target, name) {
-        (Index(Brin | Gin), "fillfactor") => return None,
+        (Index(Brin | Gin | Hnsw | Ivfflat), "fillfactor") => return None,
         (Table | Index(_), "fillfactor") => Integer(10, 100),
         (Table, "toast_tuple_target") => Integer(128, 8160),
         (Table, "parallel_workers") => Integer(0, 1024),
@@ -47,6 +47,9 @@ fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
         (Index(Brin), "pages_per_range") => Integer(1, 131_072),
         (Index(IndexMethod::Gist), "buffering") => Words(&["auto", "on", "off"], r#""on", "off", and "auto""#),
         (Index(Gin), "gin_pending_list_limit") => Integer(64, i32::MAX),
+        (Index(Hnsw), "m") => Integer(2, 100),
+        (Index(Hnsw), "ef_construction") => Integer(4, 1000),
+        (Index(Ivfflat), "lists") => Integer(1, 32_768),
         (View, "check_option") => Words(&["local", "cascaded"], r#""local" and "cascaded""#),
         _ => return None,
     })

@@ -121,6 +121,8 @@ struct Compiler {
     side_effects: usize,
     /// Counts the calls of user-defined functions compiled so far.
     routine_calls: usize,
+    /// Counts the vector scans compiled so far whose sort has not been.
+    vector_scans: usize,
 }
 
 impl Compiler {
@@ -139,6 +141,7 @@ impl Compiler {
             is_limited: false,
             side_effects: 0,
             routine_calls: 0,
+            vector_scans: 0,
         }
     }
 
@@ -177,8 +180,9 @@ impl Compiler {
 
     /// Compiles something, and returns whether it is free of side effects: it may then run ahead of its consumer.
     fn pure<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
-        let before = self.side_effects;
-        Ok((work(self)?, self.side_effects == before))
+        // A vector scan that ran ahead would see an older bound, and its rows would depend on the cache.
+        let before = (self.side_effects, self.vector_scans);
+        Ok((work(self)?, (self.side_effects, self.vector_scans) == before))
     }
 
     /// Compiles something, and returns whether it may be evaluated a second time. Even an immutable routine can raise a notice.
@@ -275,6 +279,10 @@ impl Compiler {
                 ordering: ordering.try_map(|value| self.expr(value))?,
                 distance: self.expr(distance)?,
             }),
+            plan::Node::VectorScan { table, index, search, output, filter } => {
+                let output = self.output(table, output, filter.as_ref())?;
+                Arc::new(self.vector_scan(table, index, search, output)?)
+            }
             plan::Node::FunctionScan { function, args, ordinality } => {
                 self.function_scan(function, args, *ordinality)?
             }
@@ -417,7 +425,7 @@ impl Compiler {
                     Node::hidden(Arc::new(PartCode { part: crate::engine::runnable(part)?, options: *options }));
                 if !order.is_empty() {
                     let order = Arc::new(self.order(order, plan.columns.len())?);
-                    part = Node::hidden(Arc::new(SortCode { order, input: part, limit: None }));
+                    part = Node::hidden(Arc::new(SortCode { order, input: part, limit: None, shares_bound: false }));
                 }
                 Arc::new(ColumnarCode { part, fallback: self.boxed(fallback)? })
             }
@@ -436,9 +444,11 @@ impl Compiler {
     }
 
     fn sort(&mut self, plan: &Plan, input: &Plan, keys: &[SortKey], limit: Option<&Expr>) -> Result<SortCode> {
+        let outside = self.vector_scans;
         let (input, (order, limit)) =
             self.input_of(plan, input, |inner| Ok((inner.order(keys, input.columns.len())?, inner.optional(limit)?)))?;
-        Ok(SortCode { order: Arc::new(order), input, limit })
+        let shares_bound = std::mem::replace(&mut self.vector_scans, outside) > outside;
+        Ok(SortCode { order: Arc::new(order), input, limit, shares_bound })
     }
 
     fn grouping(

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Index, Table};
-use alluvium_planner::plan::{IndexRange, RowSearch};
+use alluvium_planner::plan::{IndexRange, RowSearch, VectorSearch};
 use alluvium_types::BaseType;
 
 use super::Compiler;
-use crate::operators::{RowSearchCode, SearchKey, Searched};
+use crate::operators::{RowOutput, RowSearchCode, SearchKey, Searched, SeqScanCode, VectorScanCode};
 use crate::table::IndexAccess;
 
 impl Compiler {
@@ -60,6 +60,28 @@ impl Compiler {
                 RowSearchCode::All { parts: self.row_searches(table, parts)?, most_keys: *most_keys }
             }
             RowSearch::Any(parts) => RowSearchCode::Any(self.row_searches(table, parts)?),
+        })
+    }
+
+    pub(super) fn vector_scan(
+        &mut self,
+        table: &Table,
+        index: &Arc<Index>,
+        search: &VectorSearch,
+        output: RowOutput,
+    ) -> Result<VectorScanCode> {
+        self.vector_scans += 1;
+        let mut prefix = self.searched(table, Some(index), &search.prefix, false)?;
+        // Without its index, a search encodes values as a prefix has them.
+        let cells = prefix.index.take().and_then(|access| access.cells().cloned());
+        Ok(VectorScanCode {
+            table: Arc::new(SeqScanCode { output, is_limited: false }),
+            cells: cells.ok_or_else(|| SqlError::internal("a vector scan has an index without cells"))?,
+            lists: index.lists(),
+            query: self.expr(&search.ordering.value)?,
+            prefix,
+            radius: self.optional(search.radius.as_ref())?,
+            keys: search.keys.as_ref().map(|keys| self.row_search(table, keys)).transpose()?,
         })
     }
 

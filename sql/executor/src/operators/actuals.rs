@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use alluvium_base::error::Result;
+use alluvium_planner::plan::Probed;
 use alluvium_types::Row;
 
 use super::{Need, Operator};
@@ -15,6 +16,8 @@ pub(crate) struct Counters {
     pub(super) removed: Cell<u64>,
     pub(super) lookups: Cell<u64>,
     pub(super) found: Cell<u64>,
+    /// Set by a vector scan at its end.
+    pub(super) probed: Cell<Option<Box<Probed>>>,
 }
 
 impl Counters {
@@ -54,6 +57,9 @@ impl Operator for Measured {
             node.removed += removed;
             node.lookups += lookups;
             node.found += found;
+            if let Some(probed) = cx.counters.probed.take() {
+                node.probed += *probed;
+            }
             node.total_us += elapsed_us;
             node.reads += cx.exec().store.page_reads() - reads_before;
             if !self.got_row {

@@ -143,7 +143,23 @@ impl Cutoff<'_> {
     }
 }
 
+/// The state of a top-N sort by a distance, as the vector scans below it see it.
+#[derive(Clone, Copy)]
+pub(crate) struct SortBound {
+    /// The number of rows that it keeps.
+    pub(crate) rows: u64,
+    /// The distance of the last of those. It is infinite until there are so many with a distance, and never rises.
+    pub(crate) distance: f64,
+}
+
+impl SortBound {
+    /// The bound under which a scan gives all rows.
+    pub(crate) const NONE: Self = Self { rows: u64::MAX, distance: f64::INFINITY };
+}
+
 pub(crate) struct SortCode {
+    /// Whether its input has vector scans, whose distance is its first key.
+    pub(crate) shares_bound: bool,
     pub(crate) input: Node,
     pub(crate) order: Arc<SortOrder>,
     pub(crate) limit: Option<CompiledExpr>,
@@ -177,7 +193,10 @@ impl Operator for Sort {
             self.rows_left = self.code.wanted_rows(cx)?;
             let order = &self.code.order;
             let read = |row: &mut Row, last: Option<&Row>| order.read_up_to(&mut *self.input, row, last, cx);
-            self.sorted = Some(sort_rows(order, self.rows_left, read, cx)?);
+            self.sorted = Some(match self.code.shares_bound {
+                true => sort_with_bound(order, self.rows_left, read, cx)?,
+                false => sort_rows(order, self.rows_left, read, cx)?,
+            });
         }
         cx.poll()?;
         let more = self.rows_left > 0 && self.sorted.as_mut().expect("sorted above").next(out)?;
@@ -200,6 +219,25 @@ pub(super) fn sort_rows(
     cx: &Context,
 ) -> Result<SortedRows> {
     if limit <= HEAP_ROWS { first_rows(order, limit as usize, read, cx) } else { all_rows(order, Vec::new(), read, cx) }
+}
+
+/// [`sort_rows`] that keeps [`Context::sort_bound`] current while it reads.
+fn sort_with_bound(
+    order: &Arc<SortOrder>,
+    limit: u64,
+    mut read: impl FnMut(&mut Row, Option<&Row>) -> Result<bool>,
+    cx: &Context,
+) -> Result<SortedRows> {
+    let around = cx.sort_bound.replace(SortBound { rows: limit, ..SortBound::NONE });
+    let bounded = |row: &mut Row, last: Option<&Row>| {
+        if let Some(Datum::Float8(distance)) = last.map(|last| &last[order.keys[0].0]) {
+            cx.sort_bound.update(|bound| SortBound { distance: bound.distance.min(*distance), ..bound });
+        }
+        read(row, last)
+    };
+    let sorted = sort_rows(order, limit, bounded, cx);
+    cx.sort_bound.set(around);
+    sorted
 }
 
 /// Keeps the first `limit` rows in a heap whose top is the last of them. If they exceed the memory, all further rows are sorted.

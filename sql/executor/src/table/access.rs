@@ -228,6 +228,9 @@ impl TableAccess {
         if self.table.primary_key.is_some() {
             self.claim(context, UniqueKey::Primary, key, row)?;
         }
+        for index in self.indexes.iter().filter(|index| index.cells().is_some()) {
+            index.change_vector(context, &self.table, None, Some((key, row, &stored)))?;
+        }
         context.statement.put(self.table.tree, key, stored)?;
         (0..self.indexes.len()).try_for_each(|position| self.insert_entry(context, position, row, key))
     }
@@ -303,6 +306,9 @@ impl TableAccess {
             context.statement.note_move(self.table.tree, key, &new_key);
             context.statement.delete(self.table.tree, key)?;
         }
+        for index in self.indexes.iter().filter(|index| index.cells().is_some()) {
+            index.change_vector(context, &self.table, Some((key, old)), Some((&new_key, new, &stored)))?;
+        }
         context.statement.put(self.table.tree, &new_key, stored)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
         for index in &self.indexes {
@@ -352,6 +358,10 @@ impl TableAccess {
         long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
+            if index.cells().is_some() {
+                index.change_vector(context, &self.table, Some((key, row)), None)?;
+                continue;
+            }
             if !index.is_by_value() {
                 let entries = index.entry_keys(context.eval, row, key)?;
                 index.remove(context.statement, entries.iter().map(Vec::as_slice))?;

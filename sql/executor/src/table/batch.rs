@@ -118,6 +118,10 @@ impl RowBatch {
         )?;
         self.rows.entries.push(Entry { value: key.end..bytes.len(), key, exclusive });
         for (index, entries) in self.access.indexes().iter().zip(&mut self.indexes) {
+            if index.cells().is_some() {
+                index.change_vector(context, self.access.table(), None, Some((&self.key, row, &[])))?;
+                continue;
+            }
             if !index.is_by_value() {
                 index.for_each_entry(context.eval, row, &self.key, &mut Vec::new(), &mut |_, entry| {
                     let start = bytes.len();

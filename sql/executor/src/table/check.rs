@@ -1,5 +1,5 @@
 //! The consistency check of a table: every row decodes and stands under its own key, every row has its index
-//! entries, and every entry leads to its row; the long values of all rows are there, and no others.
+//! entries, and every entry leads to its row; the long values of all rows are there, and no others. A vector index checks its own invariant.
 //!
 //! Rows and entries are compared by sums of hashes, one pass over each tree, so that a check costs scans and no
 //! memory. Only where count or sum differ are they compared one by one, to name what is wrong.
@@ -72,6 +72,12 @@ pub fn check_table(
         }
     }
     for (position, (index, expected)) in access.indexes().iter().zip(&expected).enumerate() {
+        if index.cells().is_some() {
+            if index.index().is_complete() {
+                index.check_cells(table, statement, eval, &mut |problem| found(&index.index().name, problem))?;
+            }
+            continue;
+        }
         let mut stored = Tally::default();
         let mut cursor = index.scan(statement, KeyRange::ALL)?;
         while cursor.advance()? {

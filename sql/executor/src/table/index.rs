@@ -14,6 +14,7 @@ use alluvium_types::codec::{Shape, decode_shaped};
 use alluvium_types::collation::VERSION;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
+use alluvium_vector::VectorIndex;
 
 use super::codec::check_key_length;
 use super::computed::CompiledIndex;
@@ -51,6 +52,8 @@ pub struct IndexAccess {
     included: Vec<usize>,
     /// The shape of each of those.
     shapes: Vec<Option<Arc<Shape>>>,
+    /// Of a vector index, unless its operator class stores nothing.
+    cells: Option<VectorIndex>,
 }
 
 impl IndexAccess {
@@ -69,12 +72,18 @@ impl IndexAccess {
             method,
             ranges: method.ranges(),
             included: index.stored_columns().to_vec(),
+            cells: super::vector::cells_of(table, index),
             shapes: index.stored_columns().iter().map(|column| table.columns[*column].shape.clone()).collect(),
         }
     }
 
     pub(crate) fn method(&self) -> &'static dyn AccessMethod {
         self.method
+    }
+
+    /// The structure of a vector index. `None` for any other, and for one whose operator class stores nothing.
+    pub fn cells(&self) -> Option<&VectorIndex> {
+        self.cells.as_ref()
     }
 
     /// The index as its method searches it.
@@ -258,7 +267,7 @@ impl IndexAccess {
         self.ranges != Ranges::Unsupported
     }
 
-    /// Gives `each` all entries of a row, in ascending order.
+    /// Gives `each` all entries of a row, in ascending order. A vector index has none that follow from a row.
     #[inline]
     pub fn for_each_entry(
         &self,
@@ -274,6 +283,9 @@ impl IndexAccess {
                 Entry::Absent => Ok(()),
                 stands => each(stands, entry),
             };
+        }
+        if self.index.method.is_vector() {
+            return Ok(());
         }
         let Some(values) = self.values(eval, row)? else { return Ok(()) };
         self.method.put_entries(&self.columns, &mut values.iter(), entry, &mut |entry| {

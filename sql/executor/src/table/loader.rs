@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{BulkLoader, BulkPush, Statement};
+use alluvium_base::store::{BulkLoader, BulkPush, KeyRange, Statement};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
 use alluvium_storage::row::RowEncoder;
@@ -17,6 +17,7 @@ use super::access::{TableAccess, UniqueKey};
 use super::index::{IndexAccess, indexed_columns};
 use super::long_key::is_abbreviated;
 use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
+use super::vector::VectorBuilder;
 use super::write_context::WriteContext;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 use crate::{OperatorMemory, Reservation};
@@ -40,6 +41,8 @@ pub struct TableLoader {
     memory: Arc<OperatorMemory>,
     rows_limit_bytes: usize,
     entries: Vec<EntrySorter>,
+    /// The builds of the vector indexes, with their positions.
+    vectors: Vec<(usize, VectorBuilder)>,
     /// Where the next row id comes from, once one was needed.
     row_ids: Option<Arc<AtomicU64>>,
     out_of_line: OutOfLineLoader,
@@ -116,6 +119,7 @@ impl TableLoader {
             memory: Arc::clone(memory),
             rows_limit_bytes: share,
             entries: access.indexes().iter().map(|_| sorter()).collect(),
+            vectors: Vec::new(),
             row_ids: None,
             out_of_line: OutOfLineLoader::default(),
             encoder: RowEncoder::new(),
@@ -142,11 +146,28 @@ impl TableLoader {
         codec.encode(row, version, &OutOfLineValues::default(), &mut sink, &mut self.encoder, &mut self.value)?;
         self.pushed += 1;
         self.push_row()?;
+        self.push_vectors(context, row)?;
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
             let key = &self.key;
             index.for_each_entry(context.eval, row, key, &mut self.entry, &mut |stands, entry| {
                 entries.push(entry, &index.entry_value(stands, row, key))
             })?;
+        }
+        Ok(())
+    }
+
+    /// Adds the last row to the vector indexes. One whose tree has had entries before gets pending entries instead of a build.
+    fn push_vectors(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<()> {
+        let table = self.access.table();
+        for (position, index) in self.access.indexes().iter().enumerate().filter(|(_, index)| index.cells().is_some()) {
+            if self.pushed == 1 && !index.scan(context.statement, KeyRange::ALL)?.advance()? {
+                self.vectors
+                    .extend(VectorBuilder::new(index, table, context.eval, &self.space).map(|new| (position, new)));
+            }
+            match self.vectors.iter_mut().find(|(own, _)| *own == position) {
+                Some((_, builder)) => builder.push(index, context.eval, &self.key, row)?,
+                None => index.change_vector(context, table, None, Some((&self.key, row, &[])))?,
+            }
         }
         Ok(())
     }
@@ -205,6 +226,9 @@ impl TableLoader {
         }
         for (position, entries) in std::mem::take(&mut self.entries).into_iter().enumerate() {
             let index = &self.access.indexes()[position];
+            if index.cells().is_some() {
+                continue;
+            }
             let mut target = EntryTarget::begin(context.statement, index);
             entries.finish(|key, value| {
                 context.statement.interrupt().check()?;
@@ -214,6 +238,11 @@ impl TableLoader {
                     Err(self.duplicate_entry(position, key, index.row_key(key, value)?, context)?)
                 }
             })?;
+            target.finish()?;
+        }
+        for (position, builder) in std::mem::take(&mut self.vectors) {
+            let mut target = EntryTarget::begin(context.statement, &self.access.indexes()[position]);
+            builder.finish(&mut |key, value| target.push(key, value))?;
             target.finish()?;
         }
         Ok(())

@@ -8,6 +8,7 @@
 //!              value = the row's key in a unique index's entries without NULL, else empty; with INCLUDE, see [`included`]
 //!              a key that is too long for the tree is abbreviated, see [`long_key`]
 //!              a partial index has entries only for rows that meet its condition
+//!              the entries of a vector index do not follow from single rows, see [`vector`]
 //! ```
 //!
 //! Rules that DML, COPY and DDL rely on:
@@ -33,6 +34,7 @@ mod loader;
 mod long_key;
 mod out_of_line;
 mod row_id;
+mod vector;
 mod write_context;
 
 #[cfg(test)]
@@ -59,4 +61,6 @@ pub use long_key::RunContext;
 pub(crate) use long_key::{full_row_key, stored_key};
 pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
+pub use vector::VectorBuilder;
+pub(crate) use vector::elements_of;
 pub use write_context::WriteContext;

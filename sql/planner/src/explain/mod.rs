@@ -164,7 +164,8 @@ impl Explainer<'_> {
             Node::SeqScan { table, output, .. }
             | Node::IndexScan { table, output, .. }
             | Node::KeyScan { table, output, .. }
-            | Node::NearestScan { table, output, .. } => self.scan_names(table, output),
+            | Node::NearestScan { table, output, .. }
+            | Node::VectorScan { table, output, .. } => self.scan_names(table, output),
             Node::IndexJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
             | Node::NestedLoopJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
             | Node::HashJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
@@ -255,6 +256,7 @@ impl Explainer<'_> {
             | Node::IndexScan { .. }
             | Node::KeyScan { .. }
             | Node::NearestScan { .. }
+            | Node::VectorScan { .. }
             | Node::SystemScan { .. } => self.names(plan),
             Node::NestedLoopJoin { left, right, .. }
             | Node::HashJoin { left, right, .. }
@@ -332,7 +334,11 @@ impl Explainer<'_> {
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 format!("Seq Scan on {}", view.name)
             }
-            Node::SeqScan { .. } | Node::IndexScan { .. } | Node::KeyScan { .. } | Node::NearestScan { .. } => {
+            Node::SeqScan { .. }
+            | Node::IndexScan { .. }
+            | Node::KeyScan { .. }
+            | Node::NearestScan { .. }
+            | Node::VectorScan { .. } => {
                 return scans::show(&plan.node, &names);
             }
             Node::FunctionScan { function, args, .. } => {

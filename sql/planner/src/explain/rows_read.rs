@@ -1,16 +1,18 @@
 //! The rows that EXPLAIN ANALYZE shows besides the output of each node: those that conditions removed, and those that the
-//! lookups of an index join found. All are averages over the loops.
+//! lookups of an index join found. All are averages over the loops. The work of a vector scan is shown as totals.
 
 use serde_json::{Value, json};
 
 use super::Shown;
-use crate::plan::{Actuals, Node, Plan};
+use crate::plan::{Actuals, Node, Plan, Probed};
 
 /// The label of a condition, and that of its counter.
 type Labels = (&'static str, &'static str);
 
 const FILTER: Labels = ("Filter", "Rows Removed by Filter");
 const JOIN_FILTER: Labels = ("Join Filter", "Rows Removed by Join Filter");
+/// The labels of the fields of [`Probed`].
+const PROBED: [&str; 5] = ["Cells Probed", "Postings Read", "Pending Entries", "Filter Keys", "Exact Searches"];
 
 /// Adds the counters of `plan` to the node that shows it.
 pub(super) fn add(plan: &Plan, actuals: &Actuals, shown: &mut Shown) {
@@ -32,12 +34,18 @@ pub(super) fn add(plan: &Plan, actuals: &Actuals, shown: &mut Shown) {
         }
         _ => set_removed(shown, FILTER, removed_by_filters(plan, actuals)),
     }
+    if matches!(plan.node, Node::VectorScan { .. }) && node.loops > 0 {
+        let Probed { cells, postings, pending, filter_keys, exact_searches } = node.probed;
+        let counts = PROBED.into_iter().zip([cells, postings, pending, filter_keys, exact_searches]);
+        let counts = counts.filter(|(label, count)| *count > 0 || *label == PROBED[0]);
+        shown.properties.extend(counts.map(|(label, count)| (label, count.to_string())));
+    }
 }
 
 /// The value of a property in the structured formats, where counters are numbers.
 pub(super) fn field(label: &str, text: &str) -> Value {
     match text.parse::<u64>() {
-        Ok(count) if label == FILTER.1 || label == JOIN_FILTER.1 => json!(count),
+        Ok(count) if label == FILTER.1 || label == JOIN_FILTER.1 || PROBED.contains(&label) => json!(count),
         _ => json!(text),
     }
 }

@@ -33,6 +33,14 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
             leaf(title, "Order By", vec![operator_term(table, index, ordering, names)])
         }
+        Node::VectorScan { index, search, .. } => {
+            let title = format!("Vector Scan using {}", quote_identifier(&index.name));
+            let mut shown = leaf(title, "Index Cond", range_terms(table, Some(index), &search.prefix, names));
+            shown.properties.push(("Order By", operator_term(table, index, &search.ordering, names)));
+            shown.properties.extend(search.radius.iter().map(|radius| ("Radius", deparse(radius, names))));
+            shown.children.extend(search.keys.iter().map(|keys| (None, row_search(table, keys, names))));
+            shown
+        }
         _ => titled("Seq Scan".into()),
     };
     shown.title = format!("{} on {}", shown.title, aliased(&table.name, &output.alias));

@@ -64,7 +64,7 @@ impl Planner<'_> {
         let select = |all: &[ColumnId]| -> Vec<ColumnId> { positions.iter().map(|at| all[*at]).collect() };
         let output = select(columns);
         let demand = Demand { columns: &output, top: None, ..*demand };
-        let demand = Demand { order: demand.plain_order(), ..demand };
+        let demand = Demand { order: if self.is_approximate { demand.order } else { demand.plain_order() }, ..demand };
         let mut inputs = Vec::new();
         for (branch, own) in branches(rel, columns) {
             let (own, mut order) = (select(own), demand.order.to_vec());
@@ -79,6 +79,9 @@ impl Planner<'_> {
 
     /// Paths that put out exactly the demanded columns. Every key of the demanded order must be safe to evaluate on all inputs.
     pub(super) fn append_paths<'r>(&self, append: &Append<'r>, demand: &Demand<'_>) -> Vec<PathRef<'r>> {
+        if self.is_approximate && !demand.order.is_empty() {
+            return vec![Rc::new(append.nearest_path(demand))];
+        }
         let presorted =
             append.inputs.iter().map(|input| input.paths.iter().map(|path| path.sorted_keys).max().unwrap_or(0));
         let (shared, all) = (presorted.clone().min().unwrap_or(0), demand.order.len());
@@ -103,6 +106,22 @@ impl Planner<'_> {
 }
 
 impl<'r> Append<'r> {
+    /// The Append below a top-N sort by a distance. Every input runs until that sort's bound ends it, or it has no more rows.
+    fn nearest_path(&self, demand: &Demand<'_>) -> Path<'r> {
+        let limit_of = |path: &Path<'_>| demand.limit.filter(|_| path.sorted_keys > 0);
+        let best = |input: &AppendInput<'r>| {
+            let best = input.paths.iter().min_by(|a, b| a.rank(limit_of(a)).total_cmp(&b.rank(limit_of(b))));
+            best.expect("every subtree has a path").clone()
+        };
+        let chosen: Vec<_> = self.inputs.iter().map(best).collect();
+        let needed: f64 = chosen.iter().map(|path| path.estimate.cost_to(limit_of(path))).sum();
+        let all: f64 = chosen.iter().map(|path| path.estimate.total).sum();
+        let mut path = self.path(chosen, demand.columns, &[]);
+        path.estimate.startup = path.estimate.total * needed / all.max(f64::MIN_POSITIVE);
+        let sorted_keys = usize::from(path.has_vector_scan);
+        path.sorted_by(sorted_keys)
+    }
+
     /// The Append of one path for each input, all of which have `order`.
     fn path(&self, chosen: Vec<PathRef<'r>>, columns: &[ColumnId], order: &[Order]) -> Path<'r> {
         let count = self.pruning.as_ref().map_or(chosen.len() as f64, |pruning| pruning.root.expected_inputs());

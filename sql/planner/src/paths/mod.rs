@@ -11,6 +11,7 @@ pub(crate) mod cost;
 pub(crate) mod hierarchy;
 pub(crate) mod join;
 mod min_max;
+pub(crate) mod nearest;
 pub(crate) mod path;
 mod project;
 mod run_condition;
@@ -67,8 +68,13 @@ impl Planner<'_> {
     /// The paths of a subtree: at least one.
     pub(crate) fn paths<'r>(&mut self, rel: &'r Rel, demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
         alluvium_base::supervision::descend()?;
+        if self.is_approximate && !nearest::passes_bound(rel) {
+            return self.with_approximation(false, |planner| planner.paths(rel, &Demand { order: &[], ..*demand }));
+        }
         // Without index scans no operator relies on an order, which is what the columnar engine needs.
-        let order = leading(demand.order, |key| self.scans.index && !key.is_volatile() && !key.has_subquery());
+        let order = leading(demand.order, |key| {
+            self.scans.index && !key.is_volatile() && (self.is_approximate || !key.has_subquery())
+        });
         let demand = &Demand { order, ..*demand };
         let paths = self.operator_paths(rel, demand)?;
         if !self.may_use_columnar() {

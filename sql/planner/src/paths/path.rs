@@ -32,6 +32,8 @@ pub(crate) struct Path<'r> {
     pub required_outer: ColumnSet,
     /// Whether it passes over the whole of a relation that is not small. Repeating such a path takes quadratic time.
     pub has_full_scan: bool,
+    /// Whether it has a vector scan.
+    pub has_vector_scan: bool,
     /// The extra cost of its disabled operators. It counts only between paths, because the estimate also chooses the engine and the thread.
     pub penalty: f64,
 }
@@ -213,11 +215,13 @@ impl<'r> Path<'r> {
             sorted_keys: 0,
             required_outer: ColumnSet::default(),
             has_full_scan: false,
+            has_vector_scan: false,
             penalty: 0.0,
         };
         for input in inputs {
             path.required_outer.union_with(&input.required_outer);
             path.has_full_scan |= input.has_full_scan;
+            path.has_vector_scan |= input.has_vector_scan;
             path.penalty += input.penalty;
         }
         path

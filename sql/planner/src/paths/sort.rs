@@ -27,7 +27,10 @@ impl Planner<'_> {
         let inputs = self.paths(input, &Demand { top: None, ..sorting })?;
         let (constants, shared) = (self.constant_columns(input), shared_keys(keys, demand.order));
         let sorted = inputs.iter().map(|input| self.sort_path(input, &constants, &sorting).sorted_by(shared));
-        Ok(prune(sorted, demand.limit))
+        let exact: Vec<_> = sorted.collect();
+        let nearest = self.nearest_path(input, &sorting)?.map(|path| path.sorted_by(shared));
+        let is_forced = nearest.is_some() && !self.scans.sequential;
+        Ok(prune(exact.into_iter().filter(|_| !is_forced).chain(nearest), demand.limit))
     }
 
     /// Completes the demanded order of the paths of `rel`.

@@ -62,6 +62,7 @@ impl Planner<'_> {
             sorted_keys: access.sorted_keys,
             required_outer: access.searched_by.clone(),
             has_full_scan: !access.is_search && access.total_cost > cost::SMALL_SCAN,
+            has_vector_scan: access.is_vector_scan(),
             penalty: 0.0,
             step: Step::Scan { target: target.clone(), access },
         };

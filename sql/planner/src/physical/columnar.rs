@@ -135,6 +135,10 @@ impl<'c> Planner<'c> {
             return self.by_rows(|planner| planner.create_plan(path, consumer));
         }
         let choice = EngineChoice { budget, depth: self.choice.depth + 1, ..self.choice };
+        // Its rows must not depend on whether a columnar copy is ready.
+        if path.has_vector_scan {
+            return self.within(choice, self.scans, |planner| planner.create_plan(path, consumer));
+        }
         let whole = EngineChoice { budget: budget - sort, ..choice };
         let as_part = |planner: &mut Self| planner.whole_part(rel, demand, path, order, consumer, subquery_cost);
         match self.within(whole, self.scans, as_part)? {

@@ -24,6 +24,33 @@ pub struct NodeActuals {
     pub total_us: u64,
     /// Page reads in all calls, those of the node's inputs included.
     pub reads: PageReads,
+    /// The work of a vector scan.
+    pub probed: Probed,
+}
+
+/// The work of a vector scan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Probed {
+    /// Cells whose postings were read.
+    pub cells: u64,
+    /// Postings in those.
+    pub postings: u64,
+    /// Pending entries that were read.
+    pub pending: u64,
+    /// Keys that other indexes gave for the filter.
+    pub filter_keys: u64,
+    /// Searches that read all rows of the filter in place of the cells.
+    pub exact_searches: u64,
+}
+
+impl std::ops::AddAssign for Probed {
+    fn add_assign(&mut self, other: Self) {
+        self.cells += other.cells;
+        self.postings += other.postings;
+        self.pending += other.pending;
+        self.filter_keys += other.filter_keys;
+        self.exact_searches += other.exact_searches;
+    }
 }
 
 /// Counters of all nodes of a plan.

@@ -17,7 +17,7 @@ mod walk;
 
 use std::sync::Arc;
 
-pub use actuals::{Actuals, NodeActuals, identity};
+pub use actuals::{Actuals, NodeActuals, Probed, identity};
 use alluvium_base::store::{RowLockMode, WaitPolicy};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
@@ -31,7 +31,7 @@ pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use recheck::{Recheck, RecheckStep};
-pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch};
+pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch, VectorSearch};
 pub use system_search::SystemKey;
 pub use trigger::PlannedTrigger;
 
@@ -153,6 +153,15 @@ pub enum Node {
         ordering: Box<IndexCondition<Expr>>,
         /// The same over a row of `output`.
         distance: Expr,
+        output: ScanOutput,
+        filter: Option<Expr>,
+    },
+    /// Rows in no order, the nearer ones first by estimate. It ends early only by the bound of the [`Node::Sort`] above it, whose first
+    /// key is its distance. `filter` has all conditions on the table.
+    VectorScan {
+        table: Arc<Table>,
+        index: Arc<Index>,
+        search: Box<VectorSearch>,
         output: ScanOutput,
         filter: Option<Expr>,
     },

@@ -92,6 +92,7 @@ impl Plan {
             | Node::SeqScan { .. }
             | Node::KeyScan { .. }
             | Node::NearestScan { .. }
+            | Node::VectorScan { .. }
             | Node::FunctionScan { .. }
             | Node::ProjectSet { .. }
             | Node::HashJoin { .. }

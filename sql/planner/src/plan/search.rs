@@ -72,6 +72,40 @@ pub enum RowSearch<V = Expr> {
     Any(Vec<RowSearch<V>>),
 }
 
+/// A search of a vector index.
+#[derive(Clone, Debug)]
+pub struct VectorSearch<V = Expr> {
+    /// The distance, whose value is the query vector.
+    pub ordering: IndexCondition<V>,
+    /// The values of all columns before the vector. It skips none, and has no ends.
+    pub prefix: IndexRange<V>,
+    /// A `float8` that the filter allows no distance to exceed.
+    pub radius: Option<V>,
+    /// A search of other indexes that gives at least the rows which pass the filter.
+    pub keys: Option<RowSearch<V>>,
+}
+
+impl<V> VectorSearch<V> {
+    /// The same with its values in another form.
+    pub(crate) fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<VectorSearch<W>> {
+        let column = self.ordering.column;
+        Ok(VectorSearch {
+            ordering: self.ordering.try_map(|value| map(column, value))?,
+            prefix: self.prefix.try_map(map)?,
+            radius: self.radius.as_ref().map(|radius| map(column, radius)).transpose()?,
+            keys: self.keys.as_ref().map(|keys| keys.try_map(map)).transpose()?,
+        })
+    }
+
+    /// Visits its values.
+    pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
+        visit(&self.ordering.value);
+        self.prefix.for_each_value(visit);
+        self.radius.iter().for_each(&mut *visit);
+        self.keys.iter().for_each(|keys| keys.for_each_value(visit));
+    }
+}
+
 impl Node {
     /// The table, the output and the filter of a node that reads a table itself.
     pub fn table_scan(&self) -> Option<(&Arc<Table>, &ScanOutput, Option<&Expr>)> {
@@ -80,6 +114,7 @@ impl Node {
             | Node::IndexScan { table, output, filter, .. }
             | Node::KeyScan { table, output, filter, .. }
             | Node::NearestScan { table, output, filter, .. }
+            | Node::VectorScan { table, output, filter, .. }
             | Node::IndexJoin { table, output, filter, .. } => Some((table, output, filter.as_ref())),
             _ => None,
         }

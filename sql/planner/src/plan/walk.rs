@@ -82,6 +82,7 @@ impl Plan {
             | Node::IndexScan { .. }
             | Node::KeyScan { .. }
             | Node::NearestScan { .. }
+            | Node::VectorScan { .. }
             | Node::FunctionScan { .. }
             | Node::CteScan { .. } => {}
             Node::Filter { input, .. }
@@ -156,6 +157,10 @@ impl Plan {
             }
             Node::NearestScan { ordering, distance, filter, .. } => {
                 [&ordering.value, distance].into_iter().chain(filter).for_each(visit);
+            }
+            Node::VectorScan { search, filter, .. } => {
+                search.for_each_value(visit);
+                filter.iter().for_each(visit);
             }
             Node::FunctionScan { args, .. } => args.iter().for_each(visit),
             Node::Filter { predicate, .. } => visit(predicate),

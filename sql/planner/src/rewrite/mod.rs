@@ -122,6 +122,7 @@ impl Planner<'_> {
         }
         if constructs.has_windows {
             rel.for_each_rel_mut(&mut |rel| window_limit::limit_input(rel, &self.context.eval));
+            rel.for_each_rel_mut(&mut |rel| window_limit::limit_ranked_neighbours(rel, &self.context.eval));
             after("window limits", rel)?;
         }
         if constructs.has_limits {

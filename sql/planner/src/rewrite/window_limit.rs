@@ -3,11 +3,12 @@
 //! All calls must have the same order and no partitions, and none may read beyond the peers of the current row. The condition stays
 //! above the window, so the limit may pass more rows than are needed. Nothing depends on the order of the window's output.
 
-use alluvium_types::functions::{Comparison, EvalContext};
+use alluvium_types::functions::{Comparison, EvalContext, Intrinsic};
 use alluvium_types::{DataType, Datum};
 
 use super::constant_folding::fold;
 use super::leakproof::has_fallible_part;
+use super::simplify::{may_substitute, substitute};
 use crate::logical::rel::{Rel, WindowCall, WindowFunction};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::{FrameBound, FrameUnits, WindowFunction as Plain};
@@ -50,6 +51,40 @@ pub(super) fn limit_input(rel: &mut Rel, eval: &EvalContext) {
     let rows = input.take();
     let sorted = if keys.is_empty() { rows } else { Rel::Sort { input: Box::new(rows), keys: keys.clone() } };
     **input = Rel::Limit { input: Box::new(sorted), limit: Some(limit), offset: None, ties };
+}
+
+/// Limits the input of the window in `SELECT rank() OVER (ORDER BY distance) … ORDER BY distance LIMIT k`, so that a vector index can
+/// serve it. A rank depends only on the rows before its own. Any other operator is left as it is.
+pub(super) fn limit_ranked_neighbours(rel: &mut Rel, eval: &EvalContext) {
+    let Rel::Limit { input, limit: Some(limit), offset, ties } = rel else { return };
+    let is_fixed = |bound: &Scalar| bound.is_stable_constant() && !has_fallible_part(bound);
+    let Rel::Sort { input, keys } = input.as_mut() else { return };
+    if !ties.is_empty() || !offset.iter().chain([&*limit]).all(is_fixed) {
+        return;
+    }
+    let (mut below, mut keys) = (input.as_mut(), keys.clone());
+    while let Rel::Map { input, exprs } = below {
+        if exprs.iter().any(|(_, expr)| expr.is_volatile()) || !keys.iter().all(|key| may_substitute(&key.expr, exprs))
+        {
+            return;
+        }
+        keys.iter_mut().for_each(|key| substitute(&mut key.expr, exprs));
+        below = input.as_mut();
+    }
+    let Rel::Window { input, calls } = below else { return };
+    let is_distance = keys.first().is_some_and(|key| {
+        matches!(&key.expr, Scalar::Call { function, .. } if matches!(function.intrinsic(), Some(Intrinsic::VectorDistance(_))))
+    });
+    let is_rank = |call: &WindowCall| reach(call, &keys) == Reach::CurrentRow;
+    let is_repeatable = !keys.iter().any(|key| key.expr.is_volatile() || key.expr.has_subquery());
+    if !is_distance || !is_repeatable || !calls.iter().all(|(_, call)| is_rank(call)) || input.locks_rows() {
+        return;
+    }
+    let rows = offset.as_ref().map_or(Some(limit.clone()), |offset| crate::binder::add_int8(limit, offset, eval));
+    if rows.is_some() {
+        let sorted = Rel::Sort { input: Box::new(input.take()), keys };
+        **input = Rel::Limit { input: Box::new(sorted), limit: rows, offset: None, ties: Vec::new() };
+    }
 }
 
 /// An integer that a column does not exceed where a predicate holds. It can be evaluated before any row is read.

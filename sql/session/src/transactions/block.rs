@@ -342,7 +342,10 @@ impl Session {
         }
         let checked =
             if has_checks { self.block.runner().expect("checked above").check_deferred(None) } else { Ok(()) };
-        checked.and_then(|()| self.run_on_commit()).inspect_err(|_| self.abort_transaction())
+        checked
+            .and_then(|()| self.run_on_commit())
+            .and_then(|()| self.settle_temporary_indexes())
+            .inspect_err(|_| self.abort_transaction())
     }
 
     /// The modes that AND CHAIN hands on. The settings know them of a failed transaction too.
@@ -387,6 +390,7 @@ impl Session {
         if is_asynchronous {
             open.runner.transaction.allow_asynchronous_commit();
         }
+        let owed_steps = self.context.take_owed_steps();
         let committed = open.runner.transaction.commit();
         if committed.is_err() {
             self.seen_lsn = open.runner.transaction.undurable_dependency();
@@ -402,6 +406,9 @@ impl Session {
         if !changes.is_empty() {
             self.context.server.catalogs.take_over(self.context.database, changes);
         }
+        if !owed_steps.is_empty() {
+            self.context.run_owed_steps(owed_steps);
+        }
         Ok(())
     }
 
@@ -411,6 +418,7 @@ impl Session {
             open.runner.transaction.rollback();
             self.seen_lsn = open.runner.transaction.undurable_dependency();
         }
+        self.context.take_owed_steps();
         self.context.end_transaction(None);
     }
 

@@ -166,6 +166,22 @@ pub trait SessionFunctions: Send + Sync {
     fn sort_space(&self) -> Result<(usize, Arc<alluvium_storage::spill::SpillSpace>)> {
         Err(alluvium_base::error::SqlError::unsupported("sorting without a session"))
     }
+    /// The settings of vector indexes.
+    fn vector_settings(&self) -> VectorSettings {
+        VectorSettings { ef_search: 40, probes: 1, build_bytes: 64 << 20 }
+    }
+    /// The row of `alluvium_vector_recall`: for so many rows of an index's table, each with so many neighbours.
+    fn vector_recall(
+        self: Arc<Self>,
+        _index: u32,
+        _samples: i32,
+        _neighbours: i32,
+        _: &EvalContext,
+    ) -> Result<Vec<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported("measuring an index without a session"))
+    }
+    /// Notes that the running transaction has added a step's worth of pending entries to a vector index.
+    fn owe_vector_step(&self, _table: u32, _index: u32) {}
     /// The session's interrupt, for threads that work for its statement.
     fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
         None
@@ -232,6 +248,17 @@ pub trait SessionFunctions: Send + Sync {
     fn system_information(&self) -> &dyn system::information::SystemInformation {
         &system::information::NoSystemInformation
     }
+}
+
+/// The settings that vector indexes obey.
+#[derive(Clone, Copy, Debug)]
+pub struct VectorSettings {
+    /// `hnsw.ef_search`
+    pub ef_search: u32,
+    /// `ivfflat.probes`
+    pub probes: u32,
+    /// `maintenance_work_mem`
+    pub build_bytes: usize,
 }
 
 /// Volatility, as in `pg_proc.provolatile`.

@@ -68,6 +68,26 @@ impl KeyPrefixes {
         Ok(Self { levels, depth: usize::from(combinations > 0), prefix: Vec::new(), probes_lists })
     }
 
+    /// All prefixes of a search that skips no column, found without reading the index; `None` if they are more than `most`.
+    pub(super) fn all(
+        searched: &Searched,
+        most: usize,
+        access: &Arc<TableAccess>,
+        cx: &Context,
+    ) -> Result<Option<Vec<Vec<u8>>>> {
+        if searched.range.leading.is_empty() {
+            return Ok(Some(vec![Vec::new()]));
+        }
+        let (mut prefixes, mut all) = (Self { probes_lists: false, ..Self::new(searched, &[], cx)? }, Vec::new());
+        while let Some(prefix) = prefixes.next(searched, access, cx)? {
+            if all.len() == most {
+                return Ok(None);
+            }
+            all.push(prefix);
+        }
+        Ok(Some(all))
+    }
+
     /// Whether finding the prefixes reads the index.
     pub(super) fn has_probes(&self) -> bool {
         self.probes_lists || self.levels.iter().any(|level| matches!(level.values, Values::Present(..)))

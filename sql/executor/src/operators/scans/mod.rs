@@ -11,3 +11,4 @@ mod row_lookups;
 pub(crate) mod row_search;
 pub(crate) mod scan;
 pub(crate) mod values;
+pub(super) mod vector_scan;

@@ -38,6 +38,10 @@ impl Planner<'_> {
                 let distance = self.lower(distance, &layout)?;
                 Node::NearestScan { table, index: index.clone(), ordering, distance, output, filter }
             }
+            Method::Vector { index, search } => {
+                let search = Box::new(search.try_map(&mut |_, value| self.lower(value, &[]))?);
+                Node::VectorScan { table, index: index.clone(), search, output, filter }
+            }
         };
         Ok(self.physical(node, layout, path.rows, path.startup_cost, path.total_cost))
     }

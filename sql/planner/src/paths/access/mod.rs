@@ -7,6 +7,7 @@
 //! | [`ranges`] | ranges of one index: equalities, lists, skipped columns and bounds |
 //! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
 //! | [`order`] | the order that an index gives, by its keys or by a distance |
+//! | [`vector`] | searches of vector indexes |
 //! | [`create`] | the plan of the path that was chosen |
 
 mod create;
@@ -16,6 +17,7 @@ mod matcher;
 mod order;
 mod ranges;
 mod row_searches;
+mod vector;
 
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::Demand;
-use crate::plan::{IndexRange, RowSearch};
+use crate::plan::{IndexRange, RowSearch, VectorSearch};
 
 /// Bytes that a column takes in an index, as a guess.
 const ENTRY_BYTES: f64 = 16.0;
@@ -81,9 +83,17 @@ enum Method {
         ordering: IndexCondition<Scalar>,
         distance: Scalar,
     },
+    Vector {
+        index: Arc<Index>,
+        search: Box<VectorSearch<Scalar>>,
+    },
 }
 
 impl AccessPath {
+    pub fn is_vector_scan(&self) -> bool {
+        matches!(self.method, Method::Vector { .. })
+    }
+
     /// Whether [`Planner::create_index_join`] takes it.
     pub fn supports_index_join(&self) -> bool {
         self.is_search && matches!(self.method, Method::Range { backward: false, .. })
@@ -108,6 +118,7 @@ impl Request<'_> {
             Method::Range { range, .. } => range.for_each_value(&mut add),
             Method::Keys(search) => search.for_each_value(&mut add),
             Method::Nearest { ordering, .. } => add(&ordering.value),
+            Method::Vector { search, .. } => search.for_each_value(&mut add),
         }
         let (rows, sorted_keys, decided) = (self.rows, self.order.constant_keys(), Vec::new());
         AccessPath { rows, startup_cost, total_cost, sorted_keys, searched_by, is_search: false, method, decided }
@@ -149,12 +160,12 @@ impl Planner<'_> {
         request.rows = by_key.chain(by_tid).fold(table_rows * self.selectivity_of_all(predicates), f64::min).max(1.0);
 
         let table_order = request.order.of_table(&indexes);
-        let mut paths = Vec::new();
+        let mut paths = self.vector_paths(&request, &indexes, &ranges, &sets);
         for (index, searches) in indexes.iter().zip(ranges) {
             let useful =
                 searches.into_iter().filter(|search| search.is_narrowed || self.is_useful_pass(&request, index));
             paths.extend(useful.map(|search| self.range_path(&request, index, search)));
-            paths.extend(self.nearest_path(&request, index));
+            paths.extend(self.nearest_scan_path(&request, index));
         }
         paths.extend(sets.into_iter().map(|set| self.key_set_path(&request, set, table_order)));
         if self.scans.sequential || paths.is_empty() {
@@ -215,9 +226,10 @@ impl Planner<'_> {
         AccessPath { sorted_keys, is_search: true, decided: set.decided, ..path }
     }
 
-    fn nearest_path(&self, request: &Request<'_>, index: &IndexInfo) -> Option<AccessPath> {
+    fn nearest_scan_path(&self, request: &Request<'_>, index: &IndexInfo) -> Option<AccessPath> {
         let Matcher { scan, predicates, table_rows, .. } = request.matcher;
-        let (distance, ordering) = request.order.distance(index)?;
+        let (distance, ordering) =
+            request.order.distance(index, |key, operator, value| index.method.orders_by(key, operator, value))?;
         // The scan tests some rows twice.
         if !index.has_rows_of(predicates) || predicates.iter().any(Scalar::is_volatile) {
             return None;

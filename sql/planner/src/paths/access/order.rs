@@ -1,6 +1,8 @@
 //! The part of a demanded order that an index delivers: by its keys, forward or backward, or by a distance.
 
-use alluvium_catalog::access_method::IndexCondition;
+use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
+use alluvium_types::DataType;
+use alluvium_types::functions::Intrinsic;
 
 use super::implication::implies;
 use super::indexes::{IndexInfo, IndexKey};
@@ -57,12 +59,14 @@ impl<'a> WantedOrder<'a> {
         (self.width, backward == Some(true))
     }
 
-    /// The first key that varies, if it is an ascending distance that an index's method orders by.
-    pub fn distance(&self, index: &IndexInfo) -> Option<(&'a Scalar, IndexCondition<Scalar>)> {
+    /// The first key that varies, if it is an ascending distance that an index's method `takes`.
+    pub fn distance(
+        &self,
+        index: &IndexInfo,
+        takes: impl Fn(&KeyColumn, Intrinsic, DataType) -> bool,
+    ) -> Option<(&'a Scalar, IndexCondition<Scalar>)> {
         let (_, wanted) = *self.varying.first().filter(|(_, key)| !key.descending && !key.nulls_first)?;
-        let ordering = self.matcher.operation(&wanted.expr, &index.keys[..index.width], |key, operator, value| {
-            index.method.orders_by(key, operator, value)
-        })?;
+        let ordering = self.matcher.operation(&wanted.expr, &index.keys[..index.width], takes)?;
         Some((&wanted.expr, ordering))
     }
 

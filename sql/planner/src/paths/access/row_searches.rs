@@ -32,11 +32,11 @@ pub(super) struct KeySet {
     /// Positions of the predicates that all its rows meet.
     pub decided: Vec<usize>,
     /// Positions of the predicates that narrow it.
-    used: Vec<usize>,
+    pub used: Vec<usize>,
 }
 
 impl KeySet {
-    fn of_range(index: &IndexInfo, search: &RangeSearch) -> Self {
+    pub fn of_range(index: &IndexInfo, search: &RangeSearch) -> Self {
         let range = search.range.clone();
         // Entries with the same values are in the order of their rows.
         let is_sorted = range.is_single() && !range.has_ends() && range.leading.len() == index.width;

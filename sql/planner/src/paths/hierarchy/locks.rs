@@ -30,6 +30,7 @@ impl Scanned {
             | Node::IndexScan { table, .. }
             | Node::KeyScan { table, .. }
             | Node::NearestScan { table, .. }
+            | Node::VectorScan { table, .. }
             | Node::IndexJoin { table, .. } => self.always.extend(Some(table.oid).filter(|oid| deferred != Some(*oid))),
             // The part may read partitions that the fallback does not.
             Node::Columnar { part, .. } => self.add(part.plan(), None),

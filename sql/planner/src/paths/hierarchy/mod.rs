@@ -68,7 +68,8 @@ impl Planner<'_> {
             _ => {}
         }
         let available = output.iter().copied().collect();
-        let order = leading(demand.order, |key| ColumnSet::of(key).is_subset(&available));
+        // Only the sort above evaluates the key of an approximate order.
+        let order = leading(demand.order, |key| self.is_approximate || ColumnSet::of(key).is_subset(&available));
         // An older snapshot may show rows outside the present bounds.
         let are_consecutive = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order))
             && !self.context.catalog.has_adapted_descendant(scan.table.oid);
@@ -78,7 +79,7 @@ impl Planner<'_> {
         }
         let is_safe = |key: &Scalar| {
             let key = key.ordered_by().0;
-            matches!(key, Scalar::Column { .. }) || self.is_indexed_expression(scan, key)
+            self.is_approximate || matches!(key, Scalar::Column { .. }) || self.is_indexed_expression(scan, key)
         };
         // The indexes of the members may give the order of a distance.
         let is_distance = |key: &Scalar| {

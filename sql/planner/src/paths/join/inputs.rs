@@ -63,12 +63,12 @@ impl Planner<'_> {
 
         // Sorting ahead of the joins lets them stop after the rows that are fetched.
         let ahead = Demand { order: own.plain_order(), ..own };
-        if limit.is_some() {
+        if limit.is_some() && !self.is_approximate {
             let unsorted = paths.iter().filter(|path| path.sorted_keys < ahead.order.len());
             let sorted: Vec<_> = unsorted.map(|path| Rc::new(self.sort_path(path, &constants, &ahead))).collect();
             paths.extend(sorted);
         }
-        let may_merge = !leaf.is_lateral && self.may_merge(rows);
+        let may_merge = !leaf.is_lateral && !self.is_approximate && self.may_merge(rows);
         let equated =
             graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
         let merge_keys = unique(equated.map(|(_, own)| own).filter(|id| !constants.contains(*id)));

@@ -171,9 +171,18 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
             let (estimate, required_outer, has_full_scan, penalty) =
                 (path.estimate, path.required_outer.clone(), path.has_full_scan, path.penalty);
+            let has_vector_scan = path.has_vector_scan;
             drop(path);
             let step = Step::Rewritten { rel, demand: OwnedDemand::of(&demand) };
-            Ok(Rc::new(Path { step, estimate, sorted_keys: 0, required_outer, has_full_scan, penalty }))
+            Ok(Rc::new(Path {
+                step,
+                estimate,
+                sorted_keys: 0,
+                required_outer,
+                has_full_scan,
+                has_vector_scan,
+                penalty,
+            }))
         })?;
         Ok(Lookup { conditions, is_indexed: is_indexed(&path), path })
     }

@@ -32,6 +32,8 @@ pub struct AvailableExtension {
     pub array_casts: &'static [Cast<DataType>],
     /// The names of functions of `pg_catalog` that its schema has too.
     pub aliases: &'static [&'static str],
+    /// Its index access methods: `pg_am.amname` and OID.
+    pub access_methods: &'static [(&'static str, u32)],
     /// Its operator classes.
     pub operator_classes: &'static [ClassDefinition],
     /// The OIDs of its functions and operators.
@@ -109,6 +111,8 @@ pub enum ClassEntries {
     Path,
     /// The bounding box of a cube.
     Extent,
+    /// A code in the cells of a vector index, from which this distance is estimated.
+    Vector(super::vector::Metric),
 }
 
 impl ClassDefinition {
@@ -141,6 +145,7 @@ impl AvailableExtension {
             table_functions: &[],
             array_casts: &[],
             aliases: &[],
+            access_methods: &[],
             operator_classes: &[],
             oids: Oids::NONE,
             script: None,

@@ -1,11 +1,15 @@
-//! The consistency check, as a set-returning function: a row for each problem, none for what is sound.
+//! Checks as set-returning functions. The consistency check gives a row for each problem, and none for what is sound. The measurement
+//! of a vector index gives one row.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::{EvalContext, FunctionRows, TableFunction};
 use crate::{DataType as T, Datum};
 
 const COLUMNS: &[(&str, T)] = &[("database", T::TEXT), ("relation", T::TEXT), ("page", T::INT8), ("problem", T::TEXT)];
+const RECALL_COLUMNS: &[(&str, T)] = &[("samples", T::INT8), ("recall", T::FLOAT8)];
+/// The most samples, and the most neighbours of each. Every sample reads the whole table.
+const MAX_RECALL_ROWS: i32 = 1000;
 
 /// The signatures.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
@@ -19,7 +23,28 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             _ => Ok(Box::new(std::iter::empty())),
         },
     },
+    TableFunction { name: "alluvium_vector_recall", args: &[T::REGCLASS], columns: RECALL_COLUMNS, open: recall },
+    TableFunction {
+        name: "alluvium_vector_recall",
+        args: &[T::REGCLASS, T::INT4, T::INT4],
+        columns: RECALL_COLUMNS,
+        open: recall,
+    },
 ];
+
+/// Takes the index, and optionally the number of samples and of their neighbours.
+fn recall(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+    let (index, samples, neighbours) = match args {
+        [Datum::Oid(index)] => (*index, 20, 10),
+        [Datum::Oid(index), Datum::Int4(samples), Datum::Int4(neighbours)] => (*index, *samples, *neighbours),
+        _ => return Ok(Box::new(std::iter::empty())),
+    };
+    if ![samples, neighbours].iter().all(|count| (1..=MAX_RECALL_ROWS).contains(count)) {
+        let message = format!("the numbers of samples and neighbours must be between 1 and {MAX_RECALL_ROWS}");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(Box::new(context.session.clone().vector_recall(index, samples, neighbours, context)?.into_iter().map(Ok)))
+}
 
 fn check(context: &EvalContext, relation: Option<u32>) -> Result<FunctionRows> {
     Ok(Box::new(context.session.check(relation, context)?.into_iter().map(Ok)))

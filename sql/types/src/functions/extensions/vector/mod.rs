@@ -33,6 +33,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     functions: functions::GROUPS,
     aggregates: aggregates::AGGREGATES,
     array_casts: casts::OF_ARRAYS,
+    access_methods: &[("hnsw", 15_800), ("ivfflat", 15_801)],
     operator_classes: classes::CLASSES,
     oids: Oids {
         functions: include_str!("functions.txt"),

@@ -1,0 +1,98 @@
+//! Searches of vector indexes. They are offered only below a top-N sort: see [`crate::paths::nearest`].
+
+use alluvium_types::DataType;
+
+use super::indexes::IndexInfo;
+use super::matcher::{Matcher, Operand};
+use super::ranges::RangeSearch;
+use super::row_searches::KeySet;
+use super::{AccessPath, Method, Request};
+use crate::Planner;
+use crate::logical::scalar::Scalar;
+use crate::paths::cost;
+use crate::plan::{IndexRange, RowSearch, VectorSearch};
+
+/// The cost of probing the cells of one prefix in a large index.
+const PROBE: f64 = 50.0;
+/// The cost of probing for each row of a prefix whose cells are all read.
+const POSTING: f64 = 1.5 * cost::ROW;
+/// The greatest share of the rows for which the keys of a filter are read from another index.
+const MAX_KEYS_SHARE: f64 = 0.25;
+/// The most keys of a filter that are expected to cost less than the rows which fail it.
+const MAX_KEYS: f64 = 200_000.0;
+
+/// The values of the columns before the vector.
+struct Prefix {
+    range: IndexRange<Scalar>,
+    /// Positions of the predicates that give them.
+    used: Vec<usize>,
+    /// The number of their combinations.
+    count: f64,
+}
+
+impl Planner<'_> {
+    /// A path for each vector index that has the demanded distance. `ranges` and `sets` are the searches of the other indexes.
+    pub(super) fn vector_paths(
+        &self,
+        request: &Request<'_>,
+        indexes: &[IndexInfo],
+        ranges: &[Vec<RangeSearch>],
+        sets: &[KeySet],
+    ) -> Vec<AccessPath> {
+        if !self.is_approximate {
+            return Vec::new();
+        }
+        let mut filters: Vec<_> =
+            sets.iter().filter(|set| !matches!(set.search, RowSearch::Tids(_))).cloned().collect();
+        for (index, searches) in indexes.iter().zip(ranges) {
+            filters.extend(searches.iter().filter(|own| own.is_narrowed).map(|own| KeySet::of_range(index, own)));
+        }
+        indexes.iter().filter_map(|index| self.vector_path(request, index, &filters)).collect()
+    }
+
+    fn vector_path(&self, request: &Request<'_>, index: &IndexInfo, filters: &[KeySet]) -> Option<AccessPath> {
+        let Matcher { scan, predicates, table_rows, .. } = request.matcher;
+        let (distance, ordering) =
+            request.order.distance(index, |key, operator, value| index.method.approximates(key, operator, value))?;
+        let prefix = self.prefix(request.matcher, index).filter(|_| index.has_rows_of(predicates))?;
+        let condition = index.condition.iter().map(|condition| self.selectivity(condition));
+        let share: f64 = prefix.used.iter().map(|at| self.selectivity(&predicates[*at])).chain(condition).product();
+        let indexed = (table_rows * share).max(request.rows);
+        let probes = (indexed * POSTING).min(prefix.count * PROBE) + prefix.count * cost::LOOKUP;
+
+        let narrowing = filters.iter().filter(|set| {
+            set.found <= MAX_KEYS.min(indexed * MAX_KEYS_SHARE) && !set.used.iter().all(|at| prefix.used.contains(at))
+        });
+        let keys = narrowing.min_by(|a, b| a.found.total_cmp(&b.found));
+        let row = self.lookup_cost(&scan.table) + request.row_cost(&[]);
+        let (startup, fetched) = match keys {
+            // The scan reads few keys like any other plan would, but only the scan can change its mind when they are many.
+            Some(set) => ((set.total_cost + probes).min(set.found * cost::ROW), set.found),
+            None => (probes, indexed),
+        };
+        let end = request.matcher.end(Operand::of(distance), false).and_then(|mut end| end.values.pop());
+        let radius = end.filter(|radius| radius.data_type().same_type(DataType::FLOAT8));
+        let search = VectorSearch { ordering, prefix: prefix.range, radius, keys: keys.map(|set| set.search.clone()) };
+        let method = Method::Vector { index: index.index.clone()?, search: Box::new(search) };
+        let path = request.path(method, startup, startup + fetched * row);
+        Some(AccessPath { sorted_keys: 1, ..path })
+    }
+
+    /// `None` unless the predicates give each column before the vector a value or a list.
+    fn prefix(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<Prefix> {
+        let (mut leading, mut used, mut count) = (Vec::new(), Vec::new(), 1.0);
+        let keys: Vec<_> = index.keys[..index.width - 1].iter().map(|key| key.operand()).collect();
+        while let Some(key) = keys.get(leading.len()) {
+            if let Some((predicate, value)) = matcher.single(*key) {
+                leading.push(value);
+                used.push(predicate);
+            } else {
+                let list = self.key_list(matcher, &keys[leading.len()..])?;
+                leading.extend(list.values);
+                used.push(list.predicate);
+                count *= list.count;
+            }
+        }
+        Some(Prefix { range: IndexRange { leading, lower: None, upper: None }, used, count })
+    }
+}

@@ -1,0 +1,89 @@
+//! The query behind `alluvium_vector_recall`. It runs as the caller, so privileges and row security apply as to any other. An index that
+//! may run code of its table's owner is measured only with that owner's rights, as a security-restricted operation.
+//!
+//! Random rows of the table serve as query vectors. Each is searched twice among the rows of its prefix: as a client would, and exactly.
+//! A row that is found counts if it is no farther than the last exact one, so ties are no misses. The sample itself does not count.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{Definition, Deparser, Dependency};
+use alluvium_catalog::{OperatorClass, Relation};
+use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
+
+use crate::SessionContext;
+
+impl SessionContext {
+    /// One row with the number of samples and their mean recall. 42809 unless the relation is a vector index.
+    pub(crate) fn measure_recall(
+        self: &Arc<Self>,
+        oid: u32,
+        sizes: (i32, i32),
+        eval: &EvalContext,
+    ) -> Result<Vec<Row>> {
+        let run = || Arc::clone(self).open_text(&self.recall_query(oid, sizes, eval)?, eval)?.1.collect();
+        let catalog = self.catalog()?;
+        let Some(Relation::Index(found)) = catalog.relation_by_oid(oid) else { return run() };
+        // A domain's check may call a function too.
+        let has_code = |definition: &Definition| {
+            definition.calls_routines() || definition.dependencies().iter().any(|on| matches!(on, Dependency::Type(_)))
+        };
+        if !found.index.iter().flat_map(|index| index.definitions()).any(has_code) {
+            return run();
+        }
+        if !catalog.acts_as(self.role(), found.table.owner) {
+            let message = format!("must be owner of index {}", found.name());
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_detail("Its definition uses user-defined functions or types."));
+        }
+        self.restricted(found.table.owner, run)
+    }
+
+    fn recall_query(&self, oid: u32, (samples, neighbours): (i32, i32), eval: &EvalContext) -> Result<String> {
+        let (catalog, search_path) = (self.catalog()?, self.search_path());
+        let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
+        let relation = catalog.relation_by_oid(oid).ok_or_else(missing)?;
+        let other =
+            || SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a vector index", relation.name()));
+        let Relation::Index(found) = &relation else { return Err(other()) };
+        let (table, index) = (&found.table, found.index.as_ref().ok_or_else(other)?);
+        let last = index.columns.len() - 1;
+        let class = OperatorClass::of_column(index, table, last).ok_or_else(other)?;
+        let (metric, schema) = class.metric.zip(catalog.schema_of_builtin(class.extension)).ok_or_else(other)?;
+
+        let deparser = Deparser { catalog: &catalog, search_path: &search_path, eval };
+        let keys = (1..=last + 1).map(|number| deparser.index_column_definition(found, number, false));
+        let keys = keys.collect::<Result<Vec<_>>>()?;
+        let mut conditions: Vec<String> = keys.iter().map(|key| format!("({key}) IS NOT NULL")).collect();
+        if let Some(predicate) = &index.predicate {
+            conditions.push(format!("({})", deparser.expression(predicate, Some(table), false)?));
+        }
+        let only = if table.is_partitioned() { "" } else { "ONLY " };
+        let rows = format!(
+            "FROM {only}{} WHERE {}",
+            catalog.qualified_name(table.schema, &table.name),
+            conditions.join(" AND ")
+        );
+        let sampled: Vec<String> = keys.iter().enumerate().map(|(at, key)| format!("({key}) AS key_{at}")).collect();
+        let prefix: String = keys[..last]
+            .iter()
+            .enumerate()
+            .map(|(at, key)| format!(" AND ({key}) = alluvium_sample.key_{at}"))
+            .collect();
+        let schema = quote_identifier(catalog.schema_name(schema).unwrap_or_default());
+        let distance = format!("(({}) OPERATOR({schema}.{}) alluvium_sample.key_{last})", keys[last], metric.symbol());
+        let nearest = |order: &str| format!("(SELECT {order} AS d {rows}{prefix} ORDER BY 1 LIMIT {})", neighbours + 1);
+        // No index has the distance plus zero.
+        let (exact, searched) = (nearest(&format!("{distance} + 0")), nearest(&distance));
+        Ok(format!(
+            "SELECT pg_catalog.count(*), pg_catalog.avg(GREATEST(searched.hits - 1, 0)::pg_catalog.float8 / (exact.wanted - 1)) \
+             FROM (SELECT {} {rows} ORDER BY pg_catalog.random() LIMIT {samples}) alluvium_sample, \
+             LATERAL (SELECT pg_catalog.count(*) AS wanted, pg_catalog.max(d) AS farthest FROM {exact} e) exact, \
+             LATERAL (SELECT pg_catalog.count(*) FILTER (WHERE d <= exact.farthest) AS hits FROM {searched} s) searched \
+             WHERE exact.wanted > 1",
+            sampled.join(", ")
+        ))
+    }
+}
