@@ -6,22 +6,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// The option that `pg_attribute` shows for a column of a table that has a ledger. Dumps keep it, so a restored table can be told from
-/// a new one. PostgreSQL refuses unknown options, and storage parameters for partitioned tables. This is a spelling of its default.
-pub(crate) const LEDGER_MARK: &str = "n_distinct_inherited=0.000";
+/// The options of which `pg_attribute` shows one for a column of a table that has a ledger. Dumps keep it, so a restored table can be
+/// told from a new one. PostgreSQL refuses unknown options, and storage parameters for partitioned tables. These spell the defaults.
+const LEDGER_MARKS: [&str; 2] = ["n_distinct_inherited=0.000", "n_distinct=0.000"];
 
 impl Table {
-    /// The position of the column that shows [`LEDGER_MARK`] without storing it. No change of the table can then remove the mark.
-    pub(crate) fn ledger_mark_column(&self) -> Option<usize> {
-        self.ledger?;
-        let is_set = |option: &String| option.starts_with("n_distinct_inherited=");
-        let free = self.live_columns().find(|(_, column)| !column.tuning.options.iter().any(is_set));
-        free.map(|(position, _)| position).filter(|_| !self.stores_ledger_mark())
+    /// The position of the column that shows a mark without storing it, and that mark. No change of the table can then remove it.
+    pub(crate) fn ledger_mark(&self) -> Option<(usize, &'static str)> {
+        self.ledger.filter(|_| !self.stores_ledger_mark())?;
+        LEDGER_MARKS.into_iter().find_map(|mark| {
+            let is_set = |option: &String| option.split('=').next() == mark.split('=').next();
+            let free = self.live_columns().find(|(_, column)| !column.tuning.options.iter().any(is_set));
+            free.map(|(position, _)| (position, mark))
+        })
     }
 
     /// Whether the table was restored from the dump of one that had a ledger.
     pub fn stores_ledger_mark(&self) -> bool {
-        self.live_columns().any(|(_, column)| column.tuning.options.iter().any(|option| option == LEDGER_MARK))
+        let is_mark = |option: &String| LEDGER_MARKS.contains(&option.as_str());
+        self.live_columns().any(|(_, column)| column.tuning.options.iter().any(is_mark))
     }
 }
 

@@ -300,13 +300,12 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         );
     };
     for table in context.tables() {
-        let marked = table.ledger_mark_column();
+        let marked = table.ledger_mark();
         for (at, column) in table.columns.iter().enumerate() {
             let acl = context.catalog.acl_items(Securable::Column, table.owner, &table.privileges, Some(at));
             add_attribute(context.catalog, rows, table.oid, at as i16 + 1, column, acl);
-            if marked == Some(at) {
-                let options =
-                    [&column.tuning.options[..], &[crate::persistence::ledger::LEDGER_MARK.to_owned()]].concat();
+            if let Some((_, mark)) = marked.filter(|(position, _)| *position == at) {
+                let options = [&column.tuning.options[..], &[mark.to_owned()]].concat();
                 rows.amend("attoptions", text_array_or_null(&options));
             }
             if !table.inheritance.parents.is_empty() && !column.dropped {

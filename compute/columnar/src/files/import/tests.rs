@@ -375,6 +375,7 @@ fn a_restored_staging_table_does_not_load_its_files_again() {
         ("", "ALTER TABLE t ADD m int; ALTER TABLE t ALTER n RESET (n_distinct_inherited); ALTER TABLE t DROP n"),
         (partitioned, "DROP TABLE part; CREATE TABLE later PARTITION OF t DEFAULT"),
         (partitioned, "DROP TABLE part"),
+        ("", "ALTER TABLE t ALTER n SET (n_distinct_inherited = -1)"),
     ] {
         let create = format!("CREATE TABLE t (n int) {rest}");
         let mut bed = Bed::new(&create);
@@ -389,6 +390,16 @@ fn a_restored_staging_table_does_not_load_its_files_again() {
         bed.put("in/b", "2\n");
         assert_eq!(bed.load_after("SELECT alluvium_skip_files('t', '{store://in/a}')"), "2");
     }
+}
+
+#[test]
+fn a_new_child_of_a_restored_table_loads_files() {
+    let mut bed = Bed::new(
+        "CREATE TABLE parent (n int); ALTER TABLE parent ALTER n SET (n_distinct_inherited = 0.000); CREATE TABLE t () INHERITS (parent)",
+    );
+    bed.put("in/a", "1\n");
+    bed.run(LOAD);
+    assert_eq!(bed.run("SELECT n FROM t"), ["1"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::{Column, Relation, Table};
+use alluvium_catalog::{Column, ColumnTuning, Relation, Table};
 use alluvium_syntax::ast::{self, CreateTable, Qualifiers, TableElement, TableOrigin};
 use alluvium_types::Datum;
 
@@ -15,13 +15,14 @@ use crate::constraints::constraint::NewConstraint;
 use crate::tables::create_table::add_column;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
-/// A parent's column as a child gets it. An identity is not inherited.
+/// A parent's column as a child gets it. An identity and options are not inherited.
 pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column> {
     let generated = column.generated.as_ref().map(|generated| generated.expression(Some(parent))).transpose()?;
     Ok(Column {
         generated: generated.as_ref().map(Definition::pending),
         identity: None,
         missing: Datum::Null,
+        tuning: ColumnTuning { options: Vec::new(), ..column.tuning.clone() },
         ..column.clone()
     })
 }
