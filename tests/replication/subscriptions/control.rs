@@ -39,6 +39,23 @@ fn a_conflict_stops_at_its_transaction_which_can_be_skipped() {
 }
 
 #[test]
+fn a_row_that_enters_a_filter_without_its_long_value_is_mended_by_a_new_copy() {
+    let pair = Pair::start("CREATE TABLE t (id int PRIMARY KEY, note text); CREATE TABLE other (id int PRIMARY KEY)");
+    let (source, target) = (pair.source, pair.target);
+    run(source, "DROP PUBLICATION p; CREATE PUBLICATION p FOR TABLE other, t WHERE (id > 10)");
+    run(source, "INSERT INTO t SELECT 1, string_agg(md5(n::text), '') FROM generate_series(1, 200) n");
+    pair.subscribe();
+    run(source, "UPDATE t SET id = 11; INSERT INTO other VALUES (1)");
+    pair.wait_for("state, error_code, error_message LIKE '%column \"note\"%'", "failed|55000|t");
+
+    run(source, "ALTER TABLE t REPLICA IDENTITY FULL; ALTER PUBLICATION p DROP TABLE t");
+    run(target, "ALTER SUBSCRIPTION s REFRESH PUBLICATION");
+    run(source, "ALTER PUBLICATION p ADD TABLE t WHERE (id > 10)");
+    run(target, "ALTER SUBSCRIPTION s REFRESH PUBLICATION");
+    wait_for_rows(target, "SELECT t.id, length(note), other.id FROM t, other", "11|6400|1");
+}
+
+#[test]
 fn a_gap_or_another_source_stops_the_subscription() {
     let pair = Pair::start(TABLE);
     pair.subscribe();

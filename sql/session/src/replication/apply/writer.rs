@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::Value;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row, text};
@@ -68,6 +68,9 @@ impl TableWriter {
         };
         let shape = match change {
             RowChange::Insert { new } => {
+                if let Some(field) = new.iter().position(|value| *value == Value::Unchanged) {
+                    return Err(unsent_value(&self.target.column(field).name));
+                }
                 self.parse(new, 0..new.len(), &eval, &mut values)?;
                 Shape::Insert
             }
@@ -147,4 +150,11 @@ impl TableWriter {
         known.locked = (!self.target.table.is_partitioned()).then(|| (self.epoch, plan.clone()));
         runner.start(&plan, values.into(), eval, u32::MAX)
     }
+}
+
+/// The error for an update that has moved a row into a filter. PostgreSQL sends it as an insertion without its unchanged long values.
+fn unsent_value(column: &str) -> SqlError {
+    let message = format!("the publisher did not send column \"{column}\" of a row that has entered its row filter");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail("The table needs REPLICA IDENTITY FULL at the publisher. Set it, and copy the table again.")
 }
