@@ -184,13 +184,18 @@ fn the_owners_of_code_that_tables_can_reach_must_be_trusted() {
     run(
         import.source,
         "CREATE ROLE of_routine; CREATE ROLE of_domain; CREATE ROLE of_view; CREATE ROLE of_operator;
+         CREATE ROLE of_schema; CREATE ROLE of_type; CREATE ROLE creator;
+         CREATE SCHEMA util AUTHORIZATION of_schema; GRANT CREATE ON SCHEMA util TO creator;
+         CREATE TYPE address AS (city text); ALTER TYPE address OWNER TO of_type;
          CREATE FUNCTION is_valid(int) RETURNS bool RETURN true; ALTER FUNCTION is_valid OWNER TO of_routine;
          CREATE DOMAIN amount AS int; ALTER DOMAIN amount OWNER TO of_domain;
          CREATE VIEW rates AS SELECT 1 AS rate; ALTER VIEW rates OWNER TO of_view;
          CREATE OPERATOR === (FUNCTION = int4eq, LEFTARG = int, RIGHTARG = int); ALTER OPERATOR === (int, int) OWNER TO of_operator;
          CREATE TABLE checked (id amount PRIMARY KEY CHECK (is_valid(id))); ALTER TABLE checked FORCE ROW LEVEL SECURITY, ENABLE ROW LEVEL SECURITY",
     );
-    let owners = ["of_domain", "of_operator", "of_routine", "of_view"].map(|role| ["--trust-role", role]).concat();
+    let owners = ["creator", "of_domain", "of_operator", "of_routine", "of_schema", "of_type", "of_view"]
+        .map(|role| ["--trust-role", role])
+        .concat();
     import.ctl(&START);
     import.fails(&CUTOVER, &[&owners.join(" ")]);
     import.ctl(&[&CUTOVER[..], &owners].concat());

@@ -88,21 +88,25 @@ pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
 }
 
 /// A message that names the owners that are not `trusted`, and would gain the rights of the importing role. The checks, indexes and
-/// triggers of logged tables can reach any routine, operator, domain or view, and the bodies of routines do not record which.
+/// triggers of logged tables can reach any routine, operator, type or view, and the bodies of routines do not record which. A role that owns a
+/// schema, or may create objects in it, can later replace or overload these.
 pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
     let membership = if source.version < 16 { "MEMBER" } else { "SET" };
     let owners = source.names(&with_relations(&format!(
-        "SELECT DISTINCT pg_get_userbyid(owner) FROM (
+        "SELECT DISTINCT CASE owner WHEN 0 THEN 'public' ELSE pg_get_userbyid(owner) END FROM (
              SELECT relowner, 0::oid FROM relations WHERE relkind <> 'S' AND relpersistence = 'p'
-             UNION ALL SELECT relowner, relnamespace FROM pg_class WHERE relkind = 'v'
+             UNION ALL SELECT relowner, relnamespace FROM pg_class WHERE relkind IN ('v', 'c')
              UNION ALL SELECT proowner, pronamespace FROM pg_proc
              UNION ALL SELECT oprowner, oprnamespace FROM pg_operator
-             UNION ALL SELECT typowner, typnamespace FROM pg_type WHERE typtype = 'd') objects (owner, schema)
-         WHERE NOT pg_is_other_temp_schema(schema) AND NOT pg_has_role(owner, current_user, '{membership}')"
+             UNION ALL SELECT typowner, typnamespace FROM pg_type WHERE typtype IN ('d', 'r', 'm')
+             UNION ALL SELECT CASE role WHEN 'pg_database_owner'::regrole THEN datdba ELSE role END, n.oid
+                 FROM pg_database, pg_namespace n,
+                     LATERAL (SELECT nspowner UNION SELECT grantee FROM aclexplode(nspacl) WHERE privilege_type = 'CREATE') creators (role)
+                 WHERE datname = current_database()) objects (owner, schema)
+         WHERE NOT pg_is_other_temp_schema(schema) AND (owner = 0 OR NOT pg_has_role(owner, current_user, '{membership}'))"
     )))?;
     let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
-    let risk =
-        "the owners of tables, views, routines, operators and domains can run code as the importing role at the source";
+    let risk = "roles that own or can create tables, types or code can run code as the importing role at the source";
     Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
 }
 
