@@ -583,7 +583,9 @@ impl Catalog {
     pub fn is_visible(&self, oid: Oid, search_path: &[String]) -> bool {
         match self.relation_by_oid(oid) {
             Some(relation) => self.relation(None, relation.name(), search_path).is_some_and(|found| found.oid() == oid),
-            None => self.composite_of_relation(oid).is_some_and(|found| self.is_type_visible(found.oid, search_path)),
+            None => self
+                .composite_of_relation(oid)
+                .is_some_and(|found| self.is_first_type(found.oid, &found.name, search_path)),
         }
     }
 

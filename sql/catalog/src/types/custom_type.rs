@@ -214,7 +214,14 @@ impl Catalog {
     pub fn is_type_visible(&self, oid: Oid, search_path: &[String]) -> bool {
         let oid = custom::element_of_array(oid).unwrap_or(oid);
         let Some((schema, name)) = self.type_address(oid) else { return true };
-        schema == PG_CATALOG_OID || self.type_named(None, name, search_path).is_some_and(|first| first.custom == oid)
+        let is_hidden = DataType::from_name(name)
+            .is_ok_and(|found| found.extension().is_none() && found.builtin_internal_name() == name);
+        schema == PG_CATALOG_OID || !is_hidden && self.is_first_type(oid, name, search_path)
+    }
+
+    /// Whether no other user-defined type of that name comes earlier in the path.
+    pub(crate) fn is_first_type(&self, oid: Oid, name: &str, search_path: &[String]) -> bool {
+        self.type_named(None, name, search_path).is_some_and(|first| first.custom == oid)
     }
 
     /// The types that belong to a user-defined range or multirange type.
