@@ -39,6 +39,7 @@ mod world;
 pub use options::Mixture;
 pub use pages::branch_computes::host_branches;
 pub use scenarios::ageing::{Ageing, age};
+pub use scenarios::histories::vectors::{Vectors, check_vectors};
 pub use scenarios::histories::{Histories, check_histories};
 pub use scenarios::latency::{Slow, with_a_slow_disk};
 pub use scenarios::outage::{Outage, away_for_an_hour};

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::{Histories, Mixture};
+use alluvium_sim::{Histories, Mixture, Vectors};
 use clap::Parser;
 
 /// So many seeds of `--histories` must meet every situation that they count.
@@ -61,6 +61,10 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing"])]
     histories: bool,
 
+    /// Every seed runs eight writers beside the steps of a vector index through failovers, and checks its invariant.
+    #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing", "histories"])]
+    vectors: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -88,7 +92,7 @@ fn main() -> ExitCode {
 
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
-    let Arguments { outage, zones, branch_computes, restore, ageing, histories, .. } = *arguments;
+    let Arguments { outage, zones, branch_computes, restore, ageing, histories, vectors, .. } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -103,6 +107,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
         false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
+        false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -131,6 +136,7 @@ impl Running {
             .args(arguments.failover.then_some("--failover"))
             .args(arguments.zones.then_some("--zones"))
             .args(arguments.histories.then_some("--histories"))
+            .args(arguments.vectors.then_some("--vectors"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -227,6 +233,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { restore: true, .. } => &of_restores,
         Arguments { ageing: Some(_), .. } => &of_ageing,
         Arguments { histories: true, .. } => Histories::SITUATIONS,
+        Arguments { vectors: true, .. } => Vectors::SITUATIONS,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];

@@ -107,3 +107,14 @@ fn a_history_repeats_itself() {
     assert_eq!(["1", "2", "3"].map(run), first);
     assert_ne!(first[0], first[1]);
 }
+
+/// The assertions are in `histories/vectors.rs`.
+#[test]
+fn a_vector_index_holds_through_failovers() {
+    let (holds, report, failures) = simulate(&["--vectors", "--seeds", "4", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failures}");
+    assert!(!report.contains(" 0 "), "{report}");
+    println!("{report}");
+    let run = || simulate(&["--vectors", "--seed", "1"]);
+    assert_eq!(run(), run());
+}

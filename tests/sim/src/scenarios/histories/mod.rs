@@ -6,6 +6,7 @@
 mod feed;
 mod link;
 mod session;
+pub mod vectors;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,6 +96,8 @@ pub struct Run {
     latency_ms: u64,
     /// The lists' tree. Commits to the catalog's tree are never asynchronous.
     tree: OnceLock<TreeId>,
+    /// If set, the sessions work on this vector index instead of the lists.
+    vectors: OnceLock<vectors::Workload>,
     /// Never held across a wait.
     record: Mutex<Record>,
 }
@@ -112,6 +115,13 @@ struct Record {
 }
 
 impl Run {
+    fn new(seed: u64) -> Arc<Self> {
+        let sim = Sim::new(World::with(Options { thread_pause_ms: 1, ..Options::default() }, Random::new(seed)));
+        let (log, latency_ms) = (Arc::new(MemoryLog::default()), sim.random(|random| random.below(25)));
+        let (pages, tree, vectors) = (ReplayPages::new(log.clone()), OnceLock::new(), OnceLock::new());
+        Arc::new(Run { sim, log, pages, latency_ms, tree, vectors, record: Mutex::default() })
+    }
+
     fn below(&self, bound: u64) -> u64 {
         self.sim.random(|random| random.below(bound))
     }
@@ -201,7 +211,11 @@ impl Node {
         tree
     }
 
-    fn start_sessions(self: &Arc<Self>, count: u32) {
+    fn start_sessions(self: &Arc<Self>) {
+        if self.link.run.vectors.get().is_some() {
+            return vectors::start_sessions(self);
+        }
+        let count = if self.compute.is_replica() { 1 } else { SESSIONS };
         let node = self.clone();
         self.sessions.lock().push(on_thread(&self.link, move || feed::consume(&node)));
         for process in 1..=count {
@@ -238,13 +252,10 @@ pub fn check_histories(seed: u64) -> Histories {
 }
 
 async fn simulate(seed: u64) -> Histories {
-    let sim = Sim::new(World::with(Options { thread_pause_ms: 1, ..Options::default() }, Random::new(seed)));
-    let (log, latency_ms) = (Arc::new(MemoryLog::default()), sim.random(|random| random.below(25)));
-    let pages = ReplayPages::new(log.clone());
-    let run = Arc::new(Run { sim, log, pages, latency_ms, tree: OnceLock::new(), record: Mutex::default() });
+    let run = Run::new(seed);
     let mut primary = Node::start(&run, Start::Primary).await;
     run.tree.set(primary.call(Node::create_tree).await).expect("it is set once");
-    primary.start_sessions(SESSIONS);
+    primary.start_sessions();
     for _ in 0..FAILOVERS {
         primary = fail_over(&run, &primary).await;
     }
@@ -262,7 +273,7 @@ async fn simulate(seed: u64) -> Histories {
 /// Runs a standby beside the primary for a while, and returns the next primary.
 async fn fail_over(run: &Arc<Run>, primary: &Node) -> Arc<Node> {
     let standby = Node::start(run, Start::Standby).await;
-    standby.start_sessions(1);
+    standby.start_sessions();
     run.sim.sleep(200 + run.below(400)).await;
     match run.below(5) {
         0 => primary.link.process.end(),
@@ -281,7 +292,7 @@ async fn fail_over(run: &Arc<Run>, primary: &Node) -> Arc<Node> {
         Start::Promotion(standby)
     };
     let next = Node::start(run, start).await;
-    next.start_sessions(SESSIONS);
+    next.start_sessions();
     primary.retire().await;
     next
 }
