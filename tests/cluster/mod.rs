@@ -17,3 +17,4 @@ pub(crate) mod s3;
 pub(crate) mod server_log;
 pub(crate) mod tiers;
 pub(crate) mod upgrade;
+pub(crate) mod vectors;
