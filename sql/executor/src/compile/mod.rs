@@ -250,39 +250,11 @@ impl Compiler {
                     !has_subquery && self.routine_calls == calls_before && !self.shape.has_hidden_routines;
                 Arc::new(SystemScanCode { view, keys, are_keys_pure, filter: self.optional(filter.as_ref())? })
             }
-            plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {
-                output: self.output(table, output, filter.as_ref())?,
-                is_limited: self.is_limited,
-            }),
-            plan::Node::IndexScan { table, index, range, backward, covered: true, output, filter } => {
-                let searched = self.searched(table, index.as_ref(), range, *backward)?;
-                Arc::new(IndexOnlyScanCode {
-                    entries: EntryOutput::new(self.access(table), &searched, output)?,
-                    searched: Searched { entries_only: true, ..searched },
-                    output: self.output(table, output, filter.as_ref())?,
-                })
-            }
-            plan::Node::IndexScan { table, index, range, backward, covered: false, output, filter } => {
-                Arc::new(IndexScanCode {
-                    searched: self.searched(table, index.as_ref(), range, *backward)?,
-                    output: self.output(table, output, filter.as_ref())?,
-                })
-            }
-            plan::Node::KeyScan { table, search, output, filter } => Arc::new(KeyScanCode {
-                output: self.output(table, output, filter.as_ref())?,
-                search: self.row_search(table, search)?,
-                is_limited: self.is_limited,
-            }),
-            plan::Node::NearestScan { table, index, ordering, distance, output, filter } => Arc::new(NearestScanCode {
-                output: self.output(table, output, filter.as_ref())?,
-                index: IndexAccess::new(table, index, &self.eval),
-                ordering: ordering.try_map(|value| self.expr(value))?,
-                distance: self.expr(distance)?,
-            }),
-            plan::Node::VectorScan { table, index, search, output, filter } => {
-                let output = self.output(table, output, filter.as_ref())?;
-                Arc::new(self.vector_scan(table, index, search, output)?)
-            }
+            plan::Node::SeqScan { .. }
+            | plan::Node::IndexScan { .. }
+            | plan::Node::KeyScan { .. }
+            | plan::Node::NearestScan { .. }
+            | plan::Node::VectorScan { .. } => self.table_scan(&plan.node)?,
             plan::Node::FunctionScan { function, args, ordinality } => {
                 self.function_scan(function, args, *ordinality)?
             }
@@ -440,6 +412,47 @@ impl Compiler {
             plan::Node::Update(update) => self.update(update, main)?,
             plan::Node::Delete(delete) => self.delete(delete, main)?,
             plan::Node::Merge(merge) => self.merge(merge, main)?,
+        })
+    }
+
+    /// Compiles the scan of a table. Its large values stay out of the frame of [`Compiler::factory`], which every level of a plan has.
+    #[inline(never)]
+    fn table_scan(&mut self, node: &plan::Node) -> Result<Arc<dyn Factory>> {
+        Ok(match node {
+            plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                is_limited: self.is_limited,
+            }),
+            plan::Node::IndexScan { table, index, range, backward, covered: true, output, filter } => {
+                let searched = self.searched(table, index.as_ref(), range, *backward)?;
+                Arc::new(IndexOnlyScanCode {
+                    entries: EntryOutput::new(self.access(table), &searched, output)?,
+                    searched: Searched { entries_only: true, ..searched },
+                    output: self.output(table, output, filter.as_ref())?,
+                })
+            }
+            plan::Node::IndexScan { table, index, range, backward, covered: false, output, filter } => {
+                Arc::new(IndexScanCode {
+                    searched: self.searched(table, index.as_ref(), range, *backward)?,
+                    output: self.output(table, output, filter.as_ref())?,
+                })
+            }
+            plan::Node::KeyScan { table, search, output, filter } => Arc::new(KeyScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                search: self.row_search(table, search)?,
+                is_limited: self.is_limited,
+            }),
+            plan::Node::NearestScan { table, index, ordering, distance, output, filter } => Arc::new(NearestScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                index: IndexAccess::new(table, index, &self.eval),
+                ordering: ordering.try_map(|value| self.expr(value))?,
+                distance: self.expr(distance)?,
+            }),
+            plan::Node::VectorScan { table, index, search, output, filter } => {
+                let output = self.output(table, output, filter.as_ref())?;
+                Arc::new(self.vector_scan(table, index, search, output)?)
+            }
+            _ => return Err(SqlError::internal("not the scan of a table")),
         })
     }
 
