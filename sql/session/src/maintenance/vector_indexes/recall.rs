@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::{Definition, Deparser, Dependency};
-use alluvium_catalog::{OperatorClass, Relation};
+use alluvium_catalog::{Oid, OperatorClass, PG_CATALOG_OID, Relation};
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::quote_identifier;
@@ -62,27 +62,39 @@ impl SessionContext {
         }
         let only = if table.is_partitioned() { "" } else { "ONLY " };
         let rows = format!(
-            "FROM {only}{} WHERE {}",
+            "FROM {only}{} indexed WHERE {}",
             catalog.qualified_name(table.schema, &table.name),
             conditions.join(" AND ")
         );
         let sampled: Vec<String> = keys.iter().enumerate().map(|(at, key)| format!("({key}) AS key_{at}")).collect();
-        let prefix: String = keys[..last]
-            .iter()
-            .enumerate()
-            .map(|(at, key)| format!(" AND ({key}) = alluvium_sample.key_{at}"))
-            .collect();
-        let schema = quote_identifier(catalog.schema_name(schema).unwrap_or_default());
-        let distance = format!("(({}) OPERATOR({schema}.{}) alluvium_sample.key_{last})", keys[last], metric.symbol());
+        // Other roles may have created operators in the search path, and for domains also in an extension's schema.
+        let compare = |at: usize, schema: Oid, operator: &str| {
+            let data_type = index.data_type(table, &index.columns[at]);
+            let cast = match catalog.schema_of_builtin(data_type.extension()) {
+                Some(own) if data_type.is_domain() && schema != PG_CATALOG_OID => {
+                    format!("::{}", catalog.qualified_name(own, data_type.base.info().name))
+                }
+                _ => String::new(),
+            };
+            let schema = quote_identifier(catalog.schema_name(schema).unwrap_or_default());
+            format!("(({}){cast} OPERATOR({schema}.{operator}) alluvium_sample.key_{at}{cast})", keys[at])
+        };
+        let equality = |at: usize| {
+            let data_type = index.data_type(table, &index.columns[at]);
+            let schema = catalog.schema_of_builtin(data_type.extension().filter(|_| !data_type.array));
+            format!(" AND {}", compare(at, schema.unwrap_or(PG_CATALOG_OID), "="))
+        };
+        let (prefix, distance) = (String::from_iter((0..last).map(equality)), compare(last, schema, metric.symbol()));
         let nearest = |order: &str| format!("(SELECT {order} AS d {rows}{prefix} ORDER BY 1 LIMIT {})", neighbours + 1);
         // No index has the distance plus zero.
-        let (exact, searched) = (nearest(&format!("{distance} + 0")), nearest(&distance));
+        let (exact, searched) = (nearest(&format!("{distance} OPERATOR(pg_catalog.+) 0")), nearest(&distance));
         Ok(format!(
-            "SELECT pg_catalog.count(*), pg_catalog.avg(GREATEST(searched.hits - 1, 0)::pg_catalog.float8 / (exact.wanted - 1)) \
+            "SELECT pg_catalog.count(*), pg_catalog.avg(GREATEST(searched.hits OPERATOR(pg_catalog.-) 1, 0)::pg_catalog.float8 \
+                 OPERATOR(pg_catalog./) (exact.wanted OPERATOR(pg_catalog.-) 1)) \
              FROM (SELECT {} {rows} ORDER BY pg_catalog.random() LIMIT {samples}) alluvium_sample, \
              LATERAL (SELECT pg_catalog.count(*) AS wanted, pg_catalog.max(d) AS farthest FROM {exact} e) exact, \
-             LATERAL (SELECT pg_catalog.count(*) FILTER (WHERE d <= exact.farthest) AS hits FROM {searched} s) searched \
-             WHERE exact.wanted > 1",
+             LATERAL (SELECT pg_catalog.count(*) FILTER (WHERE d OPERATOR(pg_catalog.<=) exact.farthest) AS hits FROM {searched} s) searched \
+             WHERE exact.wanted OPERATOR(pg_catalog.>) 1",
             sampled.join(", ")
         ))
     }
