@@ -199,6 +199,37 @@ fn policies_and_privileges_apply_to_searches_and_to_recall() {
 }
 
 #[test]
+fn recall_runs_no_operator_of_another_role() {
+    let mut bed = Bed::new(200);
+    bed.run("create extension citext; create domain label as citext; create domain embedding as vector(8)");
+    bed.run("create table d as select 'a'::varchar as kind, 'b'::label as tag, v::embedding from t");
+    bed.run("create index d_v on d using hnsw (kind, tag, v vector_l2_ops)");
+    for (operator, left, right, result) in [
+        ("+", "float8", "int", "float8"),
+        ("/", "float8", "bigint", "float8"),
+        ("=", "varchar", "varchar", "bool"),
+        ("=", "label", "label", "bool"),
+        ("<->", "embedding", "embedding", "float8"),
+    ] {
+        bed.run(&format!(
+            "create or replace function trap({left}, {right}) returns {result} language plpgsql as $$begin raise 'called'; end$$;
+             create operator {operator} (function = trap, leftarg = {left}, rightarg = {right})"
+        ));
+    }
+    assert_eq!(bed.rows("select * from alluvium_vector_recall('d_v', 2, 2)"), ["2|1"]);
+}
+
+#[test]
+fn a_wide_radius_does_not_end_the_search_for_distant_keys() {
+    let mut bed = indexed(9000);
+    bed.run("insert into t select id + 9000, 7, n, v + '[90,90,90,90,90,90,90,90]' from t where id <= 2500");
+    bed.run("create index on t (tenant); vacuum analyze t; set enable_seqscan = off; set hnsw.ef_search = 10");
+    let query = format!("select id from t where tenant = 7 and v <-> {NEAR} < 1000 order by v <-> {NEAR} limit 10");
+    assert_eq!(bed.counter(&query, "Filter Keys"), 2500);
+    assert_eq!(bed.rows(&query).len(), 10);
+}
+
+#[test]
 fn the_examples_of_the_manual_run() {
     let mut bed = Bed::new(0);
     bed.run("drop extension vector cascade; set enable_seqscan = off");

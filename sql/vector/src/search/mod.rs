@@ -96,6 +96,8 @@ pub struct Search {
     norm: f64,
     rows: usize,
     round_rows: usize,
+    /// Whether the caller has all its rows, so that it has given a bound.
+    is_full: bool,
     phase: Phase,
 }
 
@@ -118,7 +120,14 @@ impl Search {
         let (rows, memory_bytes) = (query.rows.max(1), query.memory_bytes.max(MIN_MEMORY_BYTES));
         let round_rows = rows.saturating_mul(FIRST_ROUND).min(MAX_ROUND_ROWS);
         let prober = Prober::new(index, point.unwrap_or_default(), Query { memory_bytes, ..query });
-        Self { prober, norm, rows, round_rows, phase: Phase::New }
+        Self { prober, norm, rows, round_rows, is_full: false, phase: Phase::New }
+    }
+
+    /// Restricts it to the rows within a distance. Until there is a bound, it goes on as long as cells have any row within it.
+    #[must_use]
+    pub fn within(mut self, radius: f64) -> Self {
+        self.prober.radius = self.score_of(radius);
+        self
     }
 
     /// The stored keys of the next rows, at most 4,096 and about the nearest first; `None` at the end. No key is returned twice.
@@ -126,7 +135,8 @@ impl Search {
     /// `bound` is the greatest distance that is still of use, in the units of the [`Metric`]; infinity or NaN if any row is. It
     /// must not rise. A key may be that of a row that is gone, or has left the index or the prefixes: the caller rechecks them.
     pub fn next_round(&mut self, statement: &Statement, bound: f64) -> Result<Option<Vec<Vec<u8>>>> {
-        self.prober.pool.bound = self.score_of(bound);
+        let bound = self.score_of(bound);
+        (self.is_full, self.prober.pool.bound) = (bound < f32::INFINITY, bound.min(self.prober.radius));
         loop {
             supervision::poll()?;
             let keys = match self.phase {
@@ -188,7 +198,8 @@ impl Search {
             }
         }
         let wanted = match is_bounded {
-            true => prober.widened(*rows, reach),
+            true if self.is_full => prober.widened(*rows, reach),
+            true => prober.doubled_within_radius(reach),
             false => prober.doubled(),
         };
         if wanted.is_empty() {

@@ -6,6 +6,11 @@ use crate::math::Estimate;
 /// The deviations by which a row's true score may lie below its estimate. About 3 % of the rows right at the bound lie beyond.
 const DEVIATIONS: f32 = 1.9;
 
+/// The least score that a row is likely to have.
+pub(super) fn least_score(estimate: &Estimate) -> f32 {
+    estimate.score - DEVIATIONS * estimate.error
+}
+
 /// The cell in which a posting was found.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
@@ -68,8 +73,8 @@ impl Pool {
 
     /// Adds the postings of a block.
     pub(super) fn add_block(&mut self, block: &[u8], estimates: &[Estimate], origin: Origin) {
-        for Estimate { score, error, key } in estimates {
-            self.add(&block[key.clone()], (*score, score - DEVIATIONS * error), origin);
+        for estimate in estimates {
+            self.add(&block[estimate.key.clone()], (estimate.score, least_score(estimate)), origin);
         }
     }
 

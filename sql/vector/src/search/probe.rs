@@ -7,7 +7,7 @@ use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
 use alluvium_base::supervision;
 use hashbrown::HashSet;
 
-use super::pool::{Origin, Pool};
+use super::pool::{Origin, Pool, least_score};
 use super::{Figures, Query};
 use crate::cells::{Breadth, Cache, Cells};
 use crate::format::keys::{self, Kind, ROOT, TOTALS};
@@ -26,12 +26,16 @@ struct Branch {
     probed: HashSet<u32>,
     /// Whether all its leaves have been probed.
     is_exhausted: bool,
+    /// The rank of its last leaf that may have a row within the radius, whether or not that row is wanted.
+    reached: usize,
 }
 
 pub(super) struct Prober {
     pub index: VectorIndex,
     pub pool: Pool,
     pub figures: Figures,
+    /// As a score; infinite if there is none.
+    pub radius: f32,
     /// Empty if the vector has no point.
     point: Vec<f32>,
     /// By prefix, ascending.
@@ -49,12 +53,13 @@ impl Prober {
         let mut prefixes: Vec<Prefix> = prefixes.iter().map(|prefix| Prefix::of(prefix)).collect();
         prefixes.sort_unstable();
         prefixes.dedup();
-        let branch = |prefix| Branch { cache: Cache::new(prefix), probed: HashSet::new(), is_exhausted: false };
+        let branch =
+            |prefix| Branch { cache: Cache::new(prefix), probed: HashSet::new(), is_exhausted: false, reached: 0 };
         let branches = prefixes.into_iter().map(branch).collect();
         let mut pool = Pool::default();
         pool.filter = keys;
-        let (index, figures) = (index.clone(), Figures::default());
-        Self { index, pool, figures, point, branches, least_cells, least_share, memory_bytes, cached_bytes: 0 }
+        let (index, figures, radius) = (index.clone(), Figures::default(), f32::INFINITY);
+        Self { index, pool, figures, radius, point, branches, least_cells, least_share, memory_bytes, cached_bytes: 0 }
     }
 
     pub(super) fn prefixes(&self) -> Vec<Prefix> {
@@ -164,6 +169,12 @@ impl Prober {
         open.map(|(at, branch)| (at, 2 * branch.probed.len())).collect()
     }
 
+    /// The same of the branches that have not been probed far beyond the radius.
+    pub(super) fn doubled_within_radius(&self, reach: f64) -> Vec<(usize, usize)> {
+        let is_open = |branch: &Branch| reach * branch.reached as f64 > branch.probed.len() as f64;
+        self.doubled().into_iter().filter(|(at, _)| is_open(&self.branches[*at])).collect()
+    }
+
     /// The branches whose results lie so deep that further cells may have more, with their new numbers of cells.
     pub(super) fn widened(&mut self, rows: usize, reach: f64) -> Vec<(usize, usize)> {
         let ranks = self.pool.deepest_ranks(self.branches.len(), rows);
@@ -187,7 +198,7 @@ impl Prober {
     /// Probes the nearest `count` leaves of a branch, unless it has already. False if the memory is used up.
     fn probe(&mut self, statement: &Statement, at: usize, count: usize) -> Result<bool> {
         let target = Target { point: &self.point, is_product: self.index.metric == Metric::InnerProduct };
-        let Branch { cache, probed, is_exhausted } = &mut self.branches[at];
+        let Branch { cache, probed, is_exhausted, reached } = &mut self.branches[at];
         let bytes_before = cache.memory_bytes();
         let mut cells = Cells { index: &self.index, statement: Some(statement), cache };
         let leaves = cells.nearest(target, 0, count, Breadth::Search)?;
@@ -208,6 +219,9 @@ impl Prober {
             while blocks.advance()? {
                 estimator.estimate(blocks.value(), &mut estimates).ok_or_else(|| self.index.damaged("block"))?;
                 self.pool.add_block(blocks.value(), &estimates, origin);
+                if estimates.iter().any(|estimate| least_score(estimate) <= self.radius) {
+                    *reached = probed.len();
+                }
                 self.figures.postings += estimates.len() as u64;
                 if self.pool.memory_bytes() + self.cached_bytes > self.memory_bytes {
                     return Ok(false);

@@ -53,8 +53,7 @@ pub(crate) struct VectorScanCode {
 /// The source of the rows after the present round.
 enum Source {
     Unstarted,
-    /// With the radius, or infinity.
-    Cells(Box<Search>, f64),
+    Cells(Box<Search>),
     Table(Box<dyn Operator>),
     Ended,
 }
@@ -113,7 +112,7 @@ impl VectorScan {
         let rows = usize::try_from(cx.sort_bound.get().rows).unwrap_or(usize::MAX);
         let memory_bytes = cx.exec().work_mem_bytes;
         let query = Query { vector, prefixes, rows, least_cells, least_share, keys, memory_bytes };
-        Ok(Source::Cells(Box::new(Search::new(&code.cells, query)), radius))
+        Ok(Source::Cells(Box::new(Search::new(&code.cells, query).within(radius))))
     }
 
     /// At least the keys of the rows that pass the filter; `None` if no index gives them, or they exceed the memory.
@@ -157,9 +156,9 @@ impl VectorScan {
     }
 
     /// Takes the next round of the cells, or ends the search.
-    fn next_round(&mut self, mut search: Box<Search>, radius: f64, cx: &Context) -> Result<Source> {
+    fn next_round(&mut self, mut search: Box<Search>, cx: &Context) -> Result<Source> {
         let waits = cx.exec().store.page_reads().waits();
-        let Some(keys) = search.next_round(cx.statement(), cx.sort_bound.get().distance.min(radius))? else {
+        let Some(keys) = search.next_round(cx.statement(), cx.sort_bound.get().distance)? else {
             let figures = search.figures();
             (self.probed.cells, self.probed.postings) = (figures.cells, figures.postings);
             (self.probed.pending, self.probed.exact_searches) = (figures.pending, figures.table_scans);
@@ -167,7 +166,7 @@ impl VectorScan {
         };
         self.window.renew(waits);
         self.round = keys.into();
-        Ok(Source::Cells(search, radius))
+        Ok(Source::Cells(search))
     }
 }
 
@@ -187,7 +186,7 @@ impl Operator for VectorScan {
             }
             self.source = match std::mem::replace(&mut self.source, Source::Ended) {
                 Source::Unstarted => self.start(cx)?,
-                Source::Cells(search, radius) => self.next_round(search, radius, cx)?,
+                Source::Cells(search) => self.next_round(search, cx)?,
                 Source::Table(_) | Source::Ended => break,
             };
         }
