@@ -220,6 +220,9 @@ pub struct PrimaryKey {
     /// As [`Index::include`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub include: Vec<usize>,
+    /// As [`Index::options`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

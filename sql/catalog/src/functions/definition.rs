@@ -108,11 +108,11 @@ impl Deparser<'_> {
             columns.join(", ")
         );
         text.push_str(&included(table, index.included()));
-        let Some(index) = &index.index else { return Ok(text) };
+        let Some(index) = &index.index else { return Ok(text + &storage_parameters(index.options())) };
         if index.nulls_not_distinct {
             text.push_str(" NULLS NOT DISTINCT");
         }
-        text.push_str(&storage_parameters(index));
+        text.push_str(&storage_parameters(&index.options));
         if let Some(predicate) = &index.predicate {
             _ = write!(text, " WHERE {}", self.expression(predicate, Some(table), pretty)?);
         }
@@ -198,7 +198,7 @@ impl Deparser<'_> {
         };
         let elements: Vec<_> = definition.exclusion.iter().enumerate().map(element).collect::<Result<_>>()?;
         let mut text = format!("EXCLUDE USING {} ({})", definition.method.name(), elements.join(", "));
-        text.extend([included(&index.table, &definition.include), storage_parameters(definition)]);
+        text.extend([included(&index.table, &definition.include), storage_parameters(&definition.options)]);
         if let Some(predicate) = &definition.predicate {
             _ = write!(text, " WHERE ({})", self.expression(predicate, Some(&index.table), pretty)?);
         }
@@ -369,10 +369,10 @@ fn index_column_options(shown: &Deparser<'_>, index: &TableIndex, at: usize, cla
 }
 
 /// ` WITH (…)` of an index.
-fn storage_parameters(index: &crate::Index) -> String {
+fn storage_parameters(options: &[String]) -> String {
     let shown =
         |option: &String| option.split_once('=').map_or(option.clone(), |(name, value)| format!("{name}='{value}'"));
-    let options: Vec<_> = index.options.iter().map(shown).collect();
+    let options: Vec<_> = options.iter().map(shown).collect();
     if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
 }
 

@@ -92,6 +92,11 @@ impl TableIndex {
         self.index.as_ref().map_or_else(|| self.primary_key().include.as_slice(), |index| &index.include)
     }
 
+    /// Its storage parameters.
+    pub fn options(&self) -> &[String] {
+        self.index.as_ref().map_or_else(|| self.primary_key().options.as_slice(), |index| &index.options)
+    }
+
     /// `pg_constraint.oid` of the constraint that it enforces.
     pub fn constraint_oid(&self) -> Option<Oid> {
         match &self.index {

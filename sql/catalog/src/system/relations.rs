@@ -173,7 +173,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relispopulated: materialized.is_none_or(|view| view.populated), relreplident: table.marks.replica_identity.letter(), relacl: acl_items(acl),
             reloptions: text_array_or_null(&table.options));
         for index in indexes_of(table) {
-            let options = index.index.as_ref().map_or(&[][..], |index| &index.options);
+            let options = index.options();
             row!(rows,
                 oid: index.oid(), relname: index.name(), relnamespace: table.schema, relowner: table.owner,
                 relam: access_method(&index), relfilenode: if partitioned { 0 } else { index.oid() }, relpages: 1i32,

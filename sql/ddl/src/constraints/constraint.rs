@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
+use alluvium_catalog::{Check, Deferral, Index, IndexColumn, IndexMethod, Oid, PrimaryKey, Table};
 use alluvium_syntax::ast::{self, ConstraintAttributes, Expr, Ident};
 use alluvium_types::functions::EvalContext;
 
 use super::foreign_key::NewForeignKey;
 use super::key_columns::{MAX_KEY_COLUMNS, names};
-use crate::tables::options::require_default_tablespace;
+use crate::tables::options::{self, OptionTarget, require_default_tablespace};
 use crate::transaction::DdlTransaction;
 
 /// A constraint as written.
@@ -41,6 +41,8 @@ pub(crate) struct NewKey {
     pub include: Vec<String>,
     pub deferral: Deferral,
     pub nulls_not_distinct: bool,
+    /// The storage parameters of its index.
+    pub options: Vec<String>,
 }
 
 impl NewConstraint {
@@ -60,13 +62,12 @@ impl NewConstraint {
                 if key.without_overlaps {
                     return Err(SqlError::unsupported("a key WITHOUT OVERLAPS"));
                 }
-                if !key.index.options.is_empty() {
-                    return Err(SqlError::unsupported("a storage parameter of a constraint's index"));
-                }
+                let options =
+                    options::checked(OptionTarget::Index(IndexMethod::BTree), options::written(&key.index.options))?;
                 require_default_tablespace(key.index.tablespace.as_ref())?;
                 let columns = column.map_or_else(|| names(&key.columns), |column| vec![column.to_owned()]);
                 let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
-                let new = NewKey { columns, include, deferral, nulls_not_distinct };
+                let new = NewKey { columns, include, deferral, nulls_not_distinct, options };
                 if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
             }
             ast::ConstraintKind::Check(condition) if is_private => {
@@ -189,24 +190,24 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
-                let name = self.index_name(table, constraint.name, &[], "pkey")?;
+                let (name, options) = (self.index_name(table, constraint.name, &[], "pkey")?, key.options);
                 columns.iter().for_each(|column| table.columns[*column].not_null = true);
                 // Rows are stored only by a key that always holds, and that no new version of a collator changes.
                 if deferral.is_deferrable() || columns.iter().any(|at| self.is_nondeterministic(&table.columns[*at])) {
                     let (index, unique) = (self.constraint_index(table, name, &columns)?, !deferral.is_deferrable());
-                    table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, ..index }));
+                    table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, options, ..index }));
                     return Ok(());
                 }
                 let (oid, constraint_oid) = (self.allocate_oid_in(table.oid)?, self.allocate_oid_in(table.oid)?);
-                table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include });
+                table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include, options });
             }
             ConstraintKind::Unique(key) => {
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 let name = self.index_name(table, constraint.name, &[key.columns, key.include].concat(), "key")?;
-                let NewKey { deferral, nulls_not_distinct, .. } = key;
+                let NewKey { deferral, nulls_not_distinct, options, .. } = key;
                 let index = self.constraint_index(table, name, &columns)?;
                 let unique = !deferral.is_deferrable();
-                table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, ..index }));
+                table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, options, ..index }));
             }
             ConstraintKind::Check(expr) => {
                 let expression = self.define_over(&expr, table, None)?;

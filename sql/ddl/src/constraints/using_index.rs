@@ -65,6 +65,7 @@ pub(crate) fn add(
             include: index.include.iter().map(name).collect(),
             deferral,
             nulls_not_distinct: index.nulls_not_distinct && !primary,
+            options: index.options.clone(),
         };
         work.context.transaction.drop_tree(index.tree())?;
         work.delete_comments(class::RELATION, index.oid)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::{Index, Oid, Privilege, Relation, Sequence, Table, View};
+use alluvium_catalog::{Index, IndexMethod, Oid, Privilege, Relation, Sequence, Table, View};
 use alluvium_syntax::ast::Definition;
 
 use super::options::{self, OptionTarget};
@@ -196,11 +196,13 @@ pub(crate) fn set_options(
         }
         Relation::Index(found) => {
             let mut table = Table::clone(&found.table);
-            // A constraint's definition does not show them, so a dump would lose them.
-            let index = table.indexes.iter_mut().find(|index| index.oid == found.oid() && !index.constraint);
-            let index = index.ok_or_else(|| SqlError::unsupported("a storage parameter of a constraint's index"))?;
-            let index = Arc::make_mut(index);
-            options::change(OptionTarget::Index(index.method), &mut index.options, given, reset)?;
+            let (method, stored) = match table.indexes.iter_mut().find(|index| index.oid == found.oid()) {
+                Some(index) => (index.method, &mut Arc::make_mut(index).options),
+                None => {
+                    (IndexMethod::BTree, &mut table.primary_key.as_mut().expect("any other is in the list").options)
+                }
+            };
+            options::change(OptionTarget::Index(method), stored, given, reset)?;
             work.put_table(table)
         }
         other => require_kind(&other, "table"),

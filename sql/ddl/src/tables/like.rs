@@ -119,7 +119,12 @@ impl DdlTransaction<'_> {
         let name = |at: &usize| source.columns[*at].name.clone();
         if let Some(key) = &source.primary_key {
             let (columns, include) = (key.columns.iter().map(name).collect(), key.include.iter().map(name).collect());
-            let kind = ConstraintKind::PrimaryKey(NewKey { columns, include, ..NewKey::default() });
+            let kind = ConstraintKind::PrimaryKey(NewKey {
+                columns,
+                include,
+                options: key.options.clone(),
+                ..NewKey::default()
+            });
             self.attach_constraint(table, NewConstraint { name: None, kind })?;
         }
         for index in &source.indexes {

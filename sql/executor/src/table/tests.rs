@@ -54,6 +54,7 @@ fn table(columns: Vec<Column>) -> Arc<Table> {
         name: "t_pkey".to_owned(),
         columns: vec![0],
         include: Vec::new(),
+        options: Vec::new(),
     });
     Arc::new(table)
 }

@@ -102,6 +102,7 @@ impl Bed {
         if !key.is_empty() {
             table.primary_key = Some(PrimaryKey {
                 include: Vec::new(),
+                options: Vec::new(),
                 oid: self.oid(),
                 constraint_oid: 0,
                 name: format!("{name}_pkey"),

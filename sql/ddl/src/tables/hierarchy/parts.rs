@@ -175,6 +175,7 @@ impl DdlTransaction<'_> {
                 let key = NewKey {
                     columns: names(parent, &columns),
                     include: names(parent, whole.included()),
+                    options: whole.options().to_vec(),
                     ..NewKey::default()
                 };
                 self.add_constraint(table, NewConstraint { name: None, kind: ConstraintKind::PrimaryKey(key) }, false)?;
