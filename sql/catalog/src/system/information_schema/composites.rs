@@ -2,7 +2,7 @@
 
 use alluvium_base::error::Result;
 
-use super::{schema, shown_collation, sizes, type_name};
+use super::{home_schema, schema, shown_collation, sizes, type_name};
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 
@@ -35,8 +35,7 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (at, attribute) in found.composite().into_iter().flat_map(|composite| composite.live_attributes()) {
             let data_type = attribute.data_type;
             let (sizes, collation) = (sizes(data_type), shown_collation(context, attribute.collation, data_type));
-            let home =
-                context.catalog.type_address(data_type.custom).map_or("pg_catalog", |(oid, _)| schema(context, oid));
+            let home = home_schema(context, data_type);
             let kind = if data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(data_type) };
             row!(rows,
                 udt_catalog: database, udt_schema: schema(context, found.schema), udt_name: &found.name,

@@ -229,7 +229,7 @@ pub(super) fn type_name(data_type: DataType) -> String {
     match data_type.base {
         _ if data_type.is_domain() => type_name(data_type.beneath()),
         _ if data_type.array => "ARRAY".to_owned(),
-        _ if data_type.custom != 0 => "USER-DEFINED".to_owned(),
+        _ if data_type.custom != 0 || data_type.extension().is_some() => "USER-DEFINED".to_owned(),
         _ => data_type.builtin_name(),
     }
 }
@@ -241,8 +241,14 @@ pub(super) fn udt(context: &SystemContext<'_>, data_type: DataType) -> DataType 
 
 /// `udt_schema`
 pub(super) fn type_schema<'a>(context: &SystemContext<'a>, data_type: DataType) -> &'a str {
-    let custom = context.catalog.type_address(udt(context, data_type).custom);
-    custom.and_then(|(schema, _)| context.catalog.schema_name(schema)).unwrap_or("pg_catalog")
+    home_schema(context, udt(context, data_type))
+}
+
+/// The schema of a type, be it a user's, an extension's or built in.
+pub(super) fn home_schema<'a>(context: &SystemContext<'a>, data_type: DataType) -> &'a str {
+    let custom = context.catalog.type_address(data_type.custom).map(|(schema, _)| schema);
+    let schema = custom.or_else(|| context.catalog.schema_of_builtin(data_type.extension()));
+    schema.and_then(|schema| context.catalog.schema_name(schema)).unwrap_or("pg_catalog")
 }
 
 /// The collation of a column or domain, unless it is the default one.

@@ -75,6 +75,7 @@ fn described_type(context: &SystemContext<'_>, data_type: DataType) -> (String, 
     let catalog = context.catalog;
     let of_rows = || catalog.relation_by_oid(relation_of_type(data_type.custom)?.0).map(|found| found.schema());
     let schema = catalog.custom_type(data_type.custom).map(|found| found.schema).or_else(of_rows);
+    let schema = schema.or_else(|| catalog.extension_schema(data_type.extension()?));
     let shown = match schema {
         _ if data_type.array && !data_type.is_domain() => "ARRAY".to_owned(),
         Some(_) => "USER-DEFINED".to_owned(),
