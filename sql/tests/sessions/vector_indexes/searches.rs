@@ -227,6 +227,11 @@ fn a_wide_radius_does_not_end_the_search_for_distant_keys() {
     let query = format!("select id from t where tenant = 7 and v <-> {NEAR} < 1000 order by v <-> {NEAR} limit 10");
     assert_eq!(bed.counter(&query, "Filter Keys"), 2500);
     assert_eq!(bed.rows(&query).len(), 10);
+    for id in [77, 4321, 9500] {
+        let query =
+            format!("select id from t where id + 0 = {id} and v <-> {NEAR} < 1000 order by v <-> {NEAR} limit 1");
+        assert_eq!(bed.rows(&query), [id.to_string()]);
+    }
 }
 
 #[test]
