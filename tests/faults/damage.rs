@@ -103,6 +103,11 @@ async fn the_backup_repairs_by_itself_and_a_damaged_table_can_be_dropped() {
     assert!(std::fs::read(&layer).is_ok_and(|bytes| bytes == sound));
     program.stop();
 
+    // Another store: that one may have been compacted meanwhile, and its images can be rebuilt from their history.
+    let data = directory.path().join("other");
+    let program = Program::start(&data);
+    query(program.address, &format!("CREATE TABLE hot (n int); {COLD}"));
+    program.stop();
     flip(&data.join("objects"));
     let program = Program::start_with(&data, &["--no-archive"]);
     assert_eq!(state(program.connect().await.simple_query(COUNT).await), "XX001");
