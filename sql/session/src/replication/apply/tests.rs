@@ -134,7 +134,7 @@ fn a_hostile_stream_is_refused() {
         (vec![begin(20), commit(20), begin(20)], "08P01"),
         (vec![begin(20), insert(2, "1")], "08P01"),
         (vec![begin(20), row(vec![])], "08P01"),
-        (vec![begin(20), row(vec![Value::Unchanged])], "08P01"),
+        (vec![begin(20), row(vec![Value::Unchanged])], "55000"),
         (vec![begin(20), row(vec![Value::Binary(b"1")])], "08P01"),
         (vec![begin(20), row(vec![Value::Text(b"\xff")])], "08P01"),
         (vec![begin(20), Message::Delete { relation: 1, old: OldRow::Key(vec![]) }], "08P01"),
