@@ -9,6 +9,7 @@ use alluvium_catalog::system::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
 use alluvium_catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID};
 use alluvium_syntax::ast::{self, AlterOperator, CreateOperator, ObjectAction, ObjectAddress};
 use alluvium_types::DataType;
+use alluvium_types::functions::Overloads;
 use alluvium_types::functions::framework::oids::operator_oids;
 
 use super::attributes::Attributes;
@@ -93,11 +94,14 @@ fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attribu
 
 fn require_free_name(work: &mut DdlTransaction<'_>, operator: &Operator) -> Result<()> {
     work.lock_name(operator.schema, &operator.name)?;
-    if work
-        .catalog
-        .operators_in(operator.schema, &operator.name)
-        .iter()
-        .any(|other| other.operands() == operator.operands())
+    let operands = operator.operands();
+    let builtin = Overloads::builtin(&operator.name).operator(operator.left, operator.right);
+    let is_builtin = builtin.is_ok_and(|found| {
+        found.function.args() == operands
+            && work.catalog.schema_of_builtin(found.function.extension()) == Some(operator.schema)
+    });
+    if is_builtin
+        || work.catalog.operators_in(operator.schema, &operator.name).iter().any(|other| other.operands() == operands)
     {
         return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, format!("operator {} already exists", operator.name)));
     }

@@ -217,6 +217,8 @@ fn recall_runs_no_operator_of_another_role() {
         ));
     }
     assert_eq!(bed.rows("select * from alluvium_vector_recall('d_v', 2, 2)"), ["2|1"]);
+    let twin = "create function twin(vector, vector) returns float8 return 0; create operator <-> (function = twin, leftarg = vector, rightarg = vector)";
+    assert!(answer(&mut bed.session, twin).contains("42723: operator <-> already exists"));
 }
 
 #[test]

@@ -71,7 +71,10 @@ impl<'c> Binder<'c> {
         right: DataType,
     ) -> Result<Resolved> {
         let Operator { schema, symbol, pos } = operator.into();
-        let resolved = self.operators(schema, symbol).operator(left, right)?;
+        let mut resolved = self.operators(schema, symbol).operator(left, right)?;
+        if let Some(exact) = self.better_builtin(&resolved, (schema, symbol), left, right) {
+            resolved = exact;
+        }
         self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
         if let Some(extension) = resolved.function.extension() {
             if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {
@@ -83,6 +86,28 @@ impl<'c> Binder<'c> {
             return Ok(resolved);
         }
         self.typed_operator(resolved, schema, &left.into_iter().chain([right]).collect::<Vec<_>>())
+    }
+
+    /// The built-in operator of the operands' types, if the chosen one wants a domain that an operand is not of. Selection takes a domain
+    /// for its base type, so any role's operator could otherwise capture the calls of an extension's.
+    fn better_builtin(
+        &self,
+        chosen: &Resolved,
+        (schema, symbol): (Option<&str>, &str),
+        left: Option<DataType>,
+        right: DataType,
+    ) -> Option<Resolved> {
+        let (declared, given) = (&chosen.function.as_routine()?.args, || left.into_iter().chain([right]));
+        let is_other_domain =
+            |(own, given): (&DataType, DataType)| own.is_domain() && own.custom != given.custom && !given.is_unknown();
+        if self.in_stored || !declared.iter().zip(given()).any(is_other_domain) {
+            return None;
+        }
+        let found = Overloads::builtin(symbol).operator(left, right).ok()?;
+        let (catalog, wanted) = (&self.context.catalog, found.function.args());
+        let home = catalog.schema_of_builtin(found.function.extension())?;
+        let is_exact = wanted.iter().zip(given()).all(|(own, given)| given.is_unknown() || own.same_type(given));
+        (is_exact && schema.is_none_or(|schema| catalog.schema_oid(schema) == Some(home))).then_some(found)
     }
 
     /// The candidates for an operator. In a view or a constraint, one without an identity is built in.
