@@ -1,14 +1,19 @@
 //! Bit flips cause a refetch in the disk cache and an error in the object store, but never a wrong page.
 
+use std::collections::HashSet;
+
+use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 
+use super::repair::without_rewrites;
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
-use crate::PageServer;
 use crate::client::{GetPage, PageError, Priority};
+use crate::commit_times::plan_merge;
 use crate::damage::scrub::ScrubReport;
+use crate::{PageServer, PageServerConfig};
 
 async fn scrub(server: &PageServer) -> ScrubReport {
     server.scrub(u64::MAX).await.expect("the check ends")
@@ -24,6 +29,41 @@ async fn written(seed: u64) -> Fixture {
     }
     server.shutdown().await;
     fixture
+}
+
+/// Settings under which no repair or compaction replaces a layer. Time layers are merged under all settings.
+fn keeping_layers() -> PageServerConfig {
+    PageServerConfig { repairs_damage: false, ..without_rewrites() }
+}
+
+/// A server that has finished the merges of time layers that its predecessor left, and its layers, which no longer change.
+async fn at_rest(fixture: &Fixture) -> (PageServer, Vec<LayerDescriptor>) {
+    let server = fixture.start(keeping_layers()).await;
+    eventually("no time layers are to be merged", async || {
+        plan_merge(&server.manifest().await.time_layers(), |_| true, &HashSet::new()).is_none()
+    })
+    .await;
+    let layers = server.manifest().await.layers.into_iter().collect();
+    (server, layers)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flip_in_any_byte_of_a_layer_is_found() {
+    let mut fixture = Fixture::new(401, 3);
+    let server = fixture.start(keeping_layers()).await;
+    fixture.workload.run(&fixture.log, 20);
+    fixture.check(server.client().as_ref(), 20).await;
+    server.shutdown().await;
+    let (server, layers) = at_rest(&fixture).await;
+    let layer = layers.iter().min_by_key(|layer| layer.size_bytes).expect("there are layers");
+    let sound = fixture.store.get(&layer.key()).await.expect("it was written");
+    for byte in 0..sound.len() {
+        let mut bytes = sound.to_vec();
+        bytes[byte] ^= 1 << (byte % 8);
+        fixture.store.delete(&layer.key()).await.expect("deleted");
+        fixture.store.put(&layer.key(), Bytes::from(bytes)).await.expect("put");
+        assert!(scrub(&server).await.damages > 0, "the flip in byte {byte} of {layer:?} was not found");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,13 +89,7 @@ async fn damaged_objects_are_named_and_never_shown() {
     let mut random = Random(5);
     for seed in 410..416 {
         let fixture = written(seed).await;
-        let mut config = config();
-        // No repair or compaction may replace the chosen layer, before or after it is damaged.
-        config.repairs_damage = false;
-        (config.compaction.run_places, config.compaction.run_trigger) = (usize::MAX - 1, usize::MAX);
-        config.compaction.layer_target_bytes = u64::MAX;
-        let server = fixture.start(config.clone()).await;
-        let layers: Vec<_> = server.manifest().await.layers.into_iter().collect();
+        let (server, layers) = at_rest(&fixture).await;
         server.shutdown().await;
         let layer = &layers[random.below(layers.len() as u64) as usize];
         let prefix = alluvium_storage::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
@@ -67,9 +101,10 @@ async fn damaged_objects_are_named_and_never_shown() {
         fixture.store.delete(&key).await.expect("deleted");
         fixture.store.put(&key, Bytes::from(bytes)).await.expect("put");
 
-        let server = fixture.start(config).await;
+        let server = fixture.start(keeping_layers()).await;
         let report = scrub(&server).await;
-        assert!(report.damages > 0, "byte {byte} of {key} was not missed");
+        assert!(server.manifest().await.layers.iter().any(|named| named.id() == layer.id()), "{layer:?} was replaced");
+        assert!(report.damages > 0, "the flip in byte {byte} of {layer:?} was not found");
         assert!(report.damaged.iter().any(|damage| damage.contains(&key)), "{:?} does not name {key}", report.damaged);
         eventually("the operator is told", async || server.damage().iter().any(|damage| damage.object == key)).await;
         let end = fixture.workload.end;
