@@ -19,9 +19,8 @@ use parking_lot::Mutex;
 
 use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;
-use crate::frontend::auto_analyze::AutoAnalyzeTask;
+use crate::frontend::maintenance::MaintenanceTasks;
 use crate::frontend::slots::SlotTask;
-use crate::frontend::vector_steps::VectorStepTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -58,8 +57,7 @@ struct SqlHost {
     settings: BranchSettings,
     /// Shows the running computes in the console.
     observed: Mutex<HashMap<BranchId, Registration>>,
-    auto_analyze: Mutex<HashMap<BranchId, AutoAnalyzeTask>>,
-    vector_steps: Mutex<HashMap<BranchId, VectorStepTask>>,
+    maintenance: Mutex<HashMap<BranchId, MaintenanceTasks>>,
     subscriptions: Mutex<HashMap<BranchId, Option<Launcher>>>,
     slots: Mutex<HashMap<BranchId, SlotTask>>,
 }
@@ -95,8 +93,7 @@ impl BranchHost for SqlHost {
         self.subscriptions.lock().insert(branch.id, super::subscriptions::launch(&server)?);
         sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
-        self.auto_analyze.lock().insert(branch.id, AutoAnalyzeTask::start(&server));
-        self.vector_steps.lock().insert(branch.id, VectorStepTask::start(&server));
+        self.maintenance.lock().insert(branch.id, MaintenanceTasks::start(&server));
         self.slots.lock().insert(branch.id, SlotTask::start(&server));
         Ok(Hosted::new(server))
     }
@@ -107,8 +104,7 @@ impl BranchHost for SqlHost {
 
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
         self.subscriptions.lock().remove(&branch);
-        self.auto_analyze.lock().remove(&branch);
-        self.vector_steps.lock().remove(&branch);
+        self.maintenance.lock().remove(&branch);
         self.slots.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
         let temporary = self.settings.temporary(branch);
@@ -134,8 +130,7 @@ impl Branches {
             SqlHost {
                 settings,
                 observed: Mutex::default(),
-                auto_analyze: Mutex::default(),
-                vector_steps: Mutex::default(),
+                maintenance: Mutex::default(),
                 slots: Mutex::default(),
                 subscriptions: Mutex::default(),
             },

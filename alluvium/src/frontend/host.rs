@@ -21,10 +21,9 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::admin::{observed, sampler};
-use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::branches::{BranchSettings, Branches};
+use crate::frontend::maintenance::MaintenanceTasks;
 use crate::frontend::slots::SlotTask;
-use crate::frontend::vector_steps::VectorStepTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
 
@@ -114,10 +113,9 @@ impl Host for PostgresHost {
         sampler::start();
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
-        let auto_analyze = AutoAnalyzeTask::start(&server);
-        let vector_steps = VectorStepTask::start(&server);
+        let maintenance = MaintenanceTasks::start(&server);
         let slots = SlotTask::start(&server);
-        Ok(Front { server, stop, serving, auto_analyze, vector_steps, slots, subscriptions, _observed, branches })
+        Ok(Front { server, stop, serving, maintenance, slots, subscriptions, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

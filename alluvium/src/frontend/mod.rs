@@ -1,17 +1,16 @@
 //! The Postgres front end of a compute: the catalog opened, clients served until told to stop.
 
-mod auto_analyze;
 pub mod branches;
 pub mod fragments;
 pub mod history;
 pub mod host;
+mod maintenance;
 #[cfg(feature = "columnar")]
 pub mod peers;
 mod slots;
 mod stores;
 mod subscriptions;
 pub mod timeline;
-mod vector_steps;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -32,10 +31,9 @@ use clap::Args;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use self::auto_analyze::AutoAnalyzeTask;
 use self::branches::Branches;
+use self::maintenance::MaintenanceTasks;
 use self::slots::{SlotArguments, SlotTask};
-use self::vector_steps::VectorStepTask;
 use crate::admin::observed;
 use crate::options::autovacuum::AutovacuumArguments;
 use crate::options::certificates::TlsArguments;
@@ -182,8 +180,7 @@ pub struct Front {
     server: Arc<Server>,
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
-    auto_analyze: AutoAnalyzeTask,
-    vector_steps: VectorStepTask,
+    maintenance: MaintenanceTasks,
     subscriptions: Option<Launcher>,
     slots: SlotTask,
     /// Shows it in the console.
@@ -259,8 +256,7 @@ impl FrontEnd for Front {
     }
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
-        drop(self.auto_analyze);
-        drop(self.vector_steps);
+        drop(self.maintenance);
         drop(self.subscriptions);
         drop(self.slots);
         // There is no receiver any more only when serving has ended by itself.

@@ -89,7 +89,7 @@ pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
 pub use jobs::{JobRun, JobStatus, Scheduler};
 pub use maintenance::auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
-pub use maintenance::vector_indexes::{StepRound, VectorStepper};
+pub use maintenance::vector_indexes::{Lane, StepRound, VectorStepper};
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;

@@ -576,11 +576,12 @@ impl SystemInformation for SessionContext {
     }
 
     fn activity(&self) -> Vec<Activity> {
-        let sessions = self.server.activity.sessions();
+        let (clients, steps) = (self.server.activity.sessions(), self.server.step_sessions.activities());
         let locks = self.server.store.locks();
+        let sessions = clients.iter().map(|session| (session, None));
         sessions
-            .iter()
-            .map(|session| {
+            .chain(steps.iter().map(|session| (session, Some("vector index worker"))))
+            .map(|(session, worker)| {
                 let now = session.now.lock().clone();
                 let (address, port) = client_of(session);
                 Activity {
@@ -605,6 +606,7 @@ impl SystemInformation for SessionContext {
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
                     sender: now.sender,
+                    worker,
                     query: alluvium_syntax::without_passwords(&now.query).into_owned(),
                 }
             })

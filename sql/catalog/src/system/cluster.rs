@@ -280,7 +280,7 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
             state: session.state, query: session.query,
-            backend_type: if session.sender.is_some() { "walsender" } else { "client backend" });
+            backend_type: session.worker.unwrap_or(if session.sender.is_some() { "walsender" } else { "client backend" }));
     }
     Ok(())
 }

@@ -10,6 +10,9 @@ use alluvium_types::functions::system::replication::{SenderProgress, SenderState
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+/// The greatest process number of a client. Drivers read the numbers as signed, and the steps of vector indexes have the next ones.
+pub(crate) const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
+
 /// A session's `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
@@ -105,8 +108,7 @@ pub struct Activity {
 impl Activity {
     /// A process number that no connected session has.
     pub fn next_process(&self) -> u32 {
-        // 31 bits: drivers read it as a signed number.
-        (self.last_process.fetch_add(1, Ordering::Relaxed) & 0x7FFF_FFFF) + 1
+        self.last_process.fetch_add(1, Ordering::Relaxed) % LAST_CLIENT_PROCESS + 1
     }
 
     /// Enters a session. 53300 beyond the connection limit of its role or database; superusers are exempt.

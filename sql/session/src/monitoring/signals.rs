@@ -17,7 +17,9 @@ const VACATE_MS: u64 = 5_000;
 impl SessionContext {
     /// `pg_cancel_backend` and `pg_terminate_backend`.
     pub(crate) fn signal(&self, process: i32, reason: InterruptReason) -> Result<Datum> {
-        let session = u32::try_from(process).ok().and_then(|process| self.server.activity.session(process));
+        let step = |process| self.server.step_sessions.activities().into_iter().find(|own| own.process == process);
+        let find = |process| self.server.activity.session(process).or_else(|| step(process));
+        let session = u32::try_from(process).ok().and_then(find);
         let Some(session) = session else {
             let message = format!("PID {process} is not a PostgreSQL backend process");
             self.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{PageProblem, Statement};
 use alluvium_catalog::stored::Definition;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Index, Relation, Table};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::EvalContext;
@@ -59,6 +60,8 @@ impl SessionContext {
         let mut problems = Problems { rows: Vec::new() };
         match relation {
             Some(oid) => {
+                // Only this session knows its temporary tables, and nothing else changes them.
+                let catalog = if is_temporary_oid(oid) { self.catalog()? } else { catalog };
                 let (table, index) = find(&catalog, oid)?;
                 let database = self.activity.database.clone();
                 let mut trees = names(&database, &catalog, std::iter::once(&table));
@@ -101,7 +104,9 @@ impl SessionContext {
             let tables: Vec<_> = catalog.tables().cloned().collect();
             self.check_rows((statement, caller), &catalog, &database, &tables, problems)?;
         }
-        Ok(())
+        let session = self.catalog()?;
+        let temporary: Vec<_> = session.tables().filter(|table| is_temporary_oid(table.oid)).cloned().collect();
+        self.check_rows((statement, caller), &session, &self.activity.database, &temporary, problems)
     }
 }
 

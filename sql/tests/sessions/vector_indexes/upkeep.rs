@@ -1,6 +1,6 @@
 //! Writes to indexed tables, DDL on them, and the steps that move pending rows into cells.
 
-use alluvium_session::{ConnectionRequest, StepRound, VectorStepper};
+use alluvium_session::{ConnectionRequest, Lane, StepRound, VectorStepper};
 
 use super::super::{answer, connect};
 use super::{Bed, NEAR, insertion, nearest, run, vector_of};
@@ -11,7 +11,7 @@ const INDEX: &str = "create index i on t using hnsw (v vector_l2_ops)";
 fn settle(stepper: &VectorStepper) -> StepRound {
     let mut sum = StepRound::default();
     for _ in 0..100 {
-        let round = stepper.run_round();
+        let round = stepper.run_round(Lane::Quick);
         if round == StepRound::default() {
             return sum;
         }
@@ -154,7 +154,7 @@ fn steps_and_writers_do_not_wait_for_each_other() {
     bed.run(&insertion("t", 1, 500));
     let (stepper, mut other) = (VectorStepper::new(bed.server.clone()), connect(&bed.server));
     run(&mut other, "begin; lock table t");
-    assert_eq!(stepper.run_round(), StepRound::default());
+    assert_eq!(stepper.run_round(Lane::Quick), StepRound::default());
     run(&mut other, "rollback");
     run(&mut other, &format!("begin isolation level repeatable read; {}; update t set v = v + v", nearest("t")));
     assert!(settle(&stepper).reshaped > 0);
@@ -269,4 +269,20 @@ fn copies_of_a_table_have_indexes_of_their_own() {
     assert_eq!(bed.pending("t"), 0);
     bed.search(&nearest("t"));
     bed.check("t");
+}
+
+#[test]
+fn the_check_reads_temporary_tables() {
+    let mut bed = Bed::new(50);
+    let function = |body: &str| {
+        format!("create or replace function f(n int) returns int immutable language sql as 'select {body}'")
+    };
+    bed.run(&function("n"));
+    bed.run("create temp table own as table t; create index on own using hnsw (v vector_l2_ops)");
+    bed.run("create index computed on own (f(n))");
+    bed.check("own");
+    bed.run(&function("n + 100"));
+    for relation in ["'own'", "'computed'", ""] {
+        assert_eq!(bed.rows(&format!("select distinct relation from alluvium_check({relation})")), ["computed"]);
+    }
 }

@@ -1,6 +1,12 @@
 //! The background steps of vector indexes. They have no thread and no timer: the program calls [`VectorStepper::run_round`].
 //!
 //! A round gives a slice of time to each index that has been written to, in the databases that have been used.
+//!
+//! A function in an index can make its steps arbitrarily slow. Two rules keep it from holding up other indexes:
+//!
+//! - Each index is in one [`Lane`], and the rounds of the lanes run side by side. A step of the quick lane is cancelled after a second,
+//!   and its index moves to the slow lane until its steps are quick again.
+//! - The indexes of one owner share a second in each round. Those that have waited longest come first.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,13 +14,13 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
-use alluvium_catalog::{IndexMethod, Oid};
+use alluvium_catalog::{Index, IndexMethod, Oid};
 use alluvium_storage::TreeId;
 use alluvium_vector::{STEP_ROWS, Step};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
-use super::step_session::StepSession;
+use super::step_session::{STEP_TIMEOUT_US, StepSession};
 use crate::Server;
 
 /// A round begins no further step of an index after this time.
@@ -23,6 +29,21 @@ const SLICE_US: i64 = 200_000;
 const SLICE_STEPS: u64 = 1024;
 /// The first and the longest pause after a failure.
 const PAUSES_US: (i64, i64) = (1_000_000, 600_000_000);
+
+/// The time after which a step of the quick lane is cancelled.
+pub(super) const QUICK_TIMEOUT_US: i64 = 1_000_000;
+/// A round begins no further index of an owner whose indexes have taken this time.
+const OWNER_US: i64 = 1_000_000;
+
+/// The indexes that a round serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lane {
+    /// Those whose steps are not known to be slow.
+    #[default]
+    Quick,
+    /// The others.
+    Slow,
+}
 
 /// The work of one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,13 +54,17 @@ pub struct StepRound {
     pub reshaped: u64,
     /// Errors, which have been logged.
     pub failed: u64,
-    /// Whether an index has used up its time, so that the next round should begin at once.
+    /// Whether an index or an owner has used up its time, so that the next round should begin at once.
     pub has_more: bool,
 }
 
 /// The state that is kept of an index between rounds.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct IndexState {
+    /// Only the rounds of this lane change the state.
+    lane: Lane,
+    /// The start of its last slice.
+    served_us: i64,
     /// Its tree and the count of writes to it, when a step last found nothing that it could do.
     settled: Option<(TreeId, u64)>,
     /// The time of its last failure, and the pause after that. The pause is 0 after a success.
@@ -47,11 +72,34 @@ struct IndexState {
     pause_us: i64,
 }
 
+impl IndexState {
+    fn is_pausing(&self, now_us: i64) -> bool {
+        (now_us - self.failed_us).abs() < self.pause_us
+    }
+
+    /// Rows that fail hold up no others: after those, a write ends the pause. After any other failure, nothing does.
+    fn is_due(&self, written: (TreeId, u64), now_us: i64) -> bool {
+        match self.settled {
+            Some(settled) => settled != written || self.pause_us > 0 && !self.is_pausing(now_us),
+            None => !self.is_pausing(now_us),
+        }
+    }
+}
+
+/// An index that a round has to serve.
+struct Due {
+    database: Oid,
+    owner: Oid,
+    index: Arc<Index>,
+    written: (TreeId, u64),
+    state: IndexState,
+}
+
 /// Keeps the vector indexes of one server drained.
 pub struct VectorStepper {
     server: Arc<Server>,
     interrupt: Arc<Interrupt>,
-    /// By database and index. Locked for a whole round.
+    /// By database and index.
     indexes: Mutex<HashMap<(Oid, Oid), IndexState>>,
 }
 
@@ -61,76 +109,100 @@ impl VectorStepper {
         Self { server, interrupt: Arc::default(), indexes: Mutex::default() }
     }
 
-    /// Runs the steps that are due. It blocks, and needs the stack of a statement.
-    pub fn run_round(&self) -> StepRound {
+    /// Runs the steps that are due in a lane, which must have no other round. It blocks, and needs the stack of a statement.
+    pub fn run_round(&self, lane: Lane) -> StepRound {
         let (server, mut round) = (&self.server, StepRound::default());
-        if server.store.is_standby() {
+        let is_empty = lane == Lane::Slow && self.indexes.lock().values().all(|state| state.lane != lane);
+        if is_empty || server.store.is_standby() {
             return round;
         }
         let _waits = supervision::interruptible(&self.interrupt);
-        let mut states = self.indexes.lock();
-        let mut known = std::mem::take(&mut *states);
+        let mut spent_us = HashMap::<Oid, i64>::new();
+        for mut due in self.find_due(lane).into_iter().take_while(|_| !self.interrupt.ends_session()) {
+            let spent_us = spent_us.entry(due.owner).or_default();
+            if *spent_us >= OWNER_US {
+                round.has_more = true;
+                continue;
+            }
+            if let Err(error) = self.tend(&mut due, &mut round) {
+                round.failed += 1;
+                let (index, sqlstate, reason) = (due.index.name.as_str(), error.code(), error.message());
+                tracing::warn!(database = due.database, index, sqlstate, reason, "a step of a vector index failed");
+            }
+            *spent_us += (server.clock)() - due.state.served_us;
+            self.indexes.lock().insert((due.database, due.index.oid), due.state);
+        }
+        round
+    }
+
+    /// Cancels the steps that take too long or hold up a transaction, those of writers included. To be called often.
+    pub fn supervise(&self) {
+        self.server.step_sessions.supervise(&self.server);
+    }
+
+    /// Interrupts the running rounds. Later ones do nothing.
+    pub fn stop(&self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        self.supervise();
+    }
+
+    /// The indexes to serve, those first that have waited longest. It forgets the indexes of the lane that are gone.
+    fn find_due(&self, lane: Lane) -> Vec<Due> {
+        let (server, mut all) = (&self.server, Vec::new());
         for database in server.catalogs.databases_in_use() {
             // Every statement in that database reports the error.
             let Ok(catalog) = server.catalogs.committed(database) else { continue };
             if catalog.schema_of_builtin(IndexMethod::Hnsw.extension()).is_none() {
                 continue;
             }
-            for index in catalog.tables().flat_map(|table| table.stepped_indexes()) {
-                let mut state = known.remove(&(database, index.oid)).unwrap_or_default();
-                let written = (index.tree(), server.store.written_rows(index.tree()));
-                if let Err(error) = self.tend((database, index.table, index.oid), written, &mut state, &mut round) {
-                    round.failed += 1;
-                    let (index, sqlstate, reason) = (index.name.as_str(), error.code(), error.message());
-                    tracing::warn!(database, index, sqlstate, reason, "a step of a vector index failed");
-                }
-                states.insert((database, index.oid), state);
+            for table in catalog.tables() {
+                all.extend(table.stepped_indexes().map(|index| Due {
+                    database,
+                    owner: table.owner,
+                    index: Arc::clone(index),
+                    written: (index.tree(), server.store.written_rows(index.tree())),
+                    state: IndexState::default(),
+                }));
             }
         }
-        round
+        let now_us = (server.clock)();
+        let present: HashSet<_> = all.iter().map(|due| (due.database, due.index.oid)).collect();
+        let mut states = self.indexes.lock();
+        states.retain(|key, state| state.lane != lane || present.contains(key));
+        all.retain_mut(|due| {
+            due.state = states.get(&(due.database, due.index.oid)).copied().unwrap_or_default();
+            due.state.lane == lane && due.state.is_due(due.written, now_us)
+        });
+        all.sort_by_key(|due| due.state.served_us);
+        all
     }
 
-    /// Cancels the steps that take too long, those of writers included. To be called often.
-    pub fn supervise(&self) {
-        self.server.step_sessions.supervise((self.server.clock)());
-    }
-
-    /// Interrupts the running round. Later ones do nothing.
-    pub fn stop(&self) {
-        self.interrupt.raise(InterruptReason::Shutdown);
-        self.supervise();
-    }
-
-    /// Runs the steps of an index if it is due. An error is returned at most once in its pause.
-    fn tend(
-        &self,
-        target: (Oid, Oid, Oid),
-        written: (TreeId, u64),
-        state: &mut IndexState,
-        round: &mut StepRound,
-    ) -> Result<()> {
-        let now_us = (self.server.clock)();
-        let is_pausing = (now_us - state.failed_us).abs() < state.pause_us;
-        // Rows that fail hold up no others: after those, a write ends the pause. After any other failure, nothing does.
-        let is_due = match state.settled {
-            Some(settled) => settled != written || state.pause_us > 0 && !is_pausing,
-            None => !is_pausing,
-        };
-        if !is_due || self.interrupt.ends_session() {
-            return Ok(());
+    /// Runs a slice of an index's steps. An error is returned at most once in its pause.
+    fn tend(&self, Due { database, index, written, state, .. }: &mut Due, round: &mut StepRound) -> Result<()> {
+        let (served_us, lane, before) = ((self.server.clock)(), state.lane, round.placed + round.reshaped);
+        let (target, is_pausing) = ((*database, index.table, index.oid), state.is_pausing(served_us));
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_slice(target, lane, served_us + SLICE_US, round)));
+        let spent_us = (self.server.clock)() - served_us;
+        let has_worked = round.placed + round.reshaped > before;
+        state.served_us = served_us;
+        if spent_us > QUICK_TIMEOUT_US {
+            state.lane = Lane::Slow;
+        } else if has_worked && spent_us < QUICK_TIMEOUT_US / 2 {
+            state.lane = Lane::Quick;
         }
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_slice(target, now_us + SLICE_US, round)));
+        let fresh = IndexState { lane: state.lane, served_us, ..IndexState::default() };
         let (settled, error) = match outcome.unwrap_or_else(|_| Err(SqlError::internal("a step panicked"))) {
             Ok(Step::Idle) => {
-                *state = IndexState { settled: Some(written), ..IndexState::default() };
+                *state = IndexState { settled: Some(*written), ..fresh };
                 return Ok(());
             }
-            Ok(Step::Stuck(error)) => (Some(written), error),
-            Ok(Step::Busy | Step::Placed { .. } | Step::Reshaped) => {
-                *state = IndexState::default();
+            Ok(Step::Stuck(error)) => (Some(*written), error),
+            Err(error) if lane == Lane::Slow || state.lane == Lane::Quick => (None, error),
+            // A step that has outlasted the quick lane is repeated in the slow one.
+            Ok(Step::Busy | Step::Placed { .. } | Step::Reshaped) | Err(_) => {
+                *state = fresh;
                 return Ok(());
             }
-            Err(error) => (None, error),
         };
         state.settled = settled;
         if is_pausing || self.interrupt.ends_session() {
@@ -142,8 +214,9 @@ impl VectorStepper {
     }
 
     /// Runs steps until one does no work or the time is up, and returns the last.
-    fn run_slice(&self, target: (Oid, Oid, Oid), deadline_us: i64, round: &mut StepRound) -> Result<Step> {
-        let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt)? else {
+    fn run_slice(&self, target: (Oid, Oid, Oid), lane: Lane, deadline_us: i64, round: &mut StepRound) -> Result<Step> {
+        let timeout_us = if lane == Lane::Quick { QUICK_TIMEOUT_US } else { STEP_TIMEOUT_US };
+        let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt, timeout_us)? else {
             return Ok(Step::Busy);
         };
         let (mut steps, mut has_caught_up) = (0, false);

@@ -11,11 +11,13 @@
 mod background;
 mod recall;
 mod step_session;
+#[cfg(test)]
+mod tests;
 mod writers;
 
 use alluvium_types::functions::VectorSettings;
 
-pub use self::background::{StepRound, VectorStepper};
+pub use self::background::{Lane, StepRound, VectorStepper};
 pub(crate) use self::step_session::StepSessions;
 pub(crate) use self::writers::OwedSteps;
 use crate::SessionContext;

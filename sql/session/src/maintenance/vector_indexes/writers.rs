@@ -10,7 +10,7 @@ use alluvium_catalog::Oid;
 use alluvium_ddl::settle_temporary_index;
 use alluvium_vector::{MAX_PENDING_ROWS, STEP_ROWS, Step};
 
-use super::step_session::StepSession;
+use super::step_session::{STEP_TIMEOUT_US, StepSession};
 use crate::{Session, SessionContext};
 
 /// Rows that a writer places for each that it has added, at most. It makes up for the writers that found a step running.
@@ -42,7 +42,7 @@ impl SessionContext {
     }
 
     fn repay(&self, table: Oid, index: Oid, steps: usize) -> Result<()> {
-        let session = StepSession::open(&self.server, (self.database, table, index), &self.interrupt)?;
+        let session = StepSession::open(&self.server, (self.database, table, index), &self.interrupt, STEP_TIMEOUT_US)?;
         let Some(mut session) = session else { return Ok(()) };
         // A split counts as one row.
         let (mut rows_left, mut has_placed) = (steps.saturating_mul(STEP_ROWS * REPAYMENT), true);

@@ -221,6 +221,8 @@ pub struct Activity {
     pub wait_event: Option<(String, String)>,
     /// Set for a replication connection.
     pub sender: Option<super::replication::SenderProgress>,
+    /// The `backend_type` of a session of the server's own.
+    pub worker: Option<&'static str>,
     pub query: String,
 }
 

@@ -1,0 +1,84 @@
+//! The background tasks that run the rounds of automatic ANALYZE and of the steps of vector indexes, and their metrics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_session::{AutoAnalyzer, Lane, Server, VectorStepper};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+/// The pause between two rounds of ANALYZE.
+const ANALYZE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a round of steps that has left no work. The steps of writers are checked at least this often.
+const STEP_PAUSE: Duration = Duration::from_millis(500);
+/// The time between two checks of a running round.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs until it is dropped. The rounds that are running then are interrupted.
+pub struct MaintenanceTasks {
+    analyzer: Arc<AutoAnalyzer>,
+    stepper: Arc<VectorStepper>,
+    tasks: [JoinHandle<()>; 3],
+}
+
+impl MaintenanceTasks {
+    /// Starts them on the current runtime.
+    pub fn start(server: &Arc<Server>) -> Self {
+        let analyzer = Arc::new(AutoAnalyzer::new(server.clone()));
+        let stepper = Arc::new(VectorStepper::new(server.clone()));
+        let steps = |round: fn(&VectorStepper) -> bool| {
+            tokio::spawn(repeat(stepper.clone(), STEP_PAUSE, round, VectorStepper::supervise))
+        };
+        let tasks = [
+            tokio::spawn(repeat(analyzer.clone(), ANALYZE_PAUSE, analyze, AutoAnalyzer::supervise)),
+            steps(|stepper| step(stepper, Lane::Quick)),
+            steps(|stepper| step(stepper, Lane::Slow)),
+        ];
+        Self { analyzer, stepper, tasks }
+    }
+}
+
+impl Drop for MaintenanceTasks {
+    fn drop(&mut self) {
+        self.analyzer.stop();
+        self.stepper.stop();
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// Runs rounds on a blocking thread, and supervises them from this task. A round that returns true is followed without a pause.
+async fn repeat<W: Send + Sync + 'static>(worker: Arc<W>, pause: Duration, round: fn(&W) -> bool, supervise: fn(&W)) {
+    let mut has_more = false;
+    loop {
+        if !has_more {
+            sleep(pause).await;
+        }
+        let own = worker.clone();
+        let mut running = tokio::task::spawn_blocking(move || round(&own));
+        let outcome = loop {
+            supervise(&worker);
+            if let Ok(outcome) = timeout(SUPERVISION_INTERVAL, &mut running).await {
+                break outcome;
+            }
+        };
+        has_more =
+            outcome.inspect_err(|error| tracing::error!(%error, "a round of maintenance failed")).unwrap_or(false);
+    }
+}
+
+fn analyze(analyzer: &AutoAnalyzer) -> bool {
+    let round = analyzer.run_round();
+    for (outcome, tables) in [("stored", round.stored), ("unchanged", round.unchanged), ("failed", round.failed)] {
+        metrics::counter!("alluvium_auto_analyze_total", "outcome" => outcome).increment(tables);
+    }
+    metrics::counter!("alluvium_auto_analyze_microseconds_total").increment(round.spent_us.unsigned_abs());
+    false
+}
+
+fn step(stepper: &VectorStepper, lane: Lane) -> bool {
+    let round = stepper.run_round(lane);
+    for (outcome, steps) in [("placed", round.placed), ("reshaped", round.reshaped), ("failed", round.failed)] {
+        metrics::counter!("alluvium_vector_steps_total", "outcome" => outcome).increment(steps);
+    }
+    round.has_more
+}
