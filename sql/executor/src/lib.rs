@@ -101,7 +101,7 @@ pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
 use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
-pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
+pub use trigger::{AfterTriggers, DeferredEvent, EventLog, RowLocators, SystemColumn, TransitionTables, TriggerCall};
 
 use crate::table::RowIds;
 

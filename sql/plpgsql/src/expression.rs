@@ -121,9 +121,12 @@ impl Interpreter<'_> {
             let source = match &target.field {
                 None => Ok(Source { variable, field: None, data_type }),
                 Some(_) if !data_type.is_record() => continue,
-                Some(field) => {
-                    self.field(variable, field).map(|(at, data_type)| Source { variable, field: Some(at), data_type })
-                }
+                Some(field) => match (self.field(variable, field), self.instance.program.system_slot(target)) {
+                    (Err(_), Some(slot)) => {
+                        Ok(Source { variable: slot, field: None, data_type: self.instance.slots[slot].data_type })
+                    }
+                    (found, _) => found.map(|(at, data_type)| Source { variable, field: Some(at), data_type }),
+                },
             };
             let shape = self.shape(variable).cloned();
             if data_type.is_pseudo_record() && shapes.iter().all(|(known, _)| *known != variable) {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::interpreter::Options;
 use crate::planned::Planned;
 use crate::program::{RoutineKind, in_body};
-use crate::trigger::TRIGGER_VARIABLES;
+use crate::trigger::{TRIGGER_VARIABLES, system_slots};
 use crate::{Host, Program};
 
 /// Shapes of records that an instance remembers.
@@ -162,6 +162,7 @@ fn resolve(program: &Program, types: &Types, host: &dyn Host) -> Result<Vec<Slot
     if program.declaration.kind == RoutineKind::Trigger {
         given.push(types.result);
         given.extend(TRIGGER_VARIABLES.map(|(_, data_type)| data_type));
+        given.extend(system_slots().map(|(_, (.., data_type))| data_type));
     }
     let (tree, catalog, search_path) = (&program.tree, host.catalog()?, host.search_path());
     let mut resolver = Resolver { catalog: &catalog, search_path: &search_path, host, slots: Vec::new() };

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{PlProgram, PlResult, PlRoutine, PlVariableId};
 use alluvium_types::DataType;
 
-use crate::trigger::{TRIGGER_VARIABLES, resolve_table_oid};
+use crate::trigger::{TRIGGER_VARIABLES, system_slots};
 
 /// The way in which a body is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,16 +89,20 @@ impl Program {
             implicit.push("$0");
         }
         variables.extend(implicit.into_iter().map(|name| vec![name.to_owned()]));
+        if declaration.kind == RoutineKind::Trigger {
+            variables.extend(system_slots().map(|_| Vec::new()));
+        }
         let routine =
             PlRoutine { name: declaration.name.clone(), variables, result, returns_set: declaration.returns_set };
-        let mut tree = alluvium_syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
-        if declaration.kind == RoutineKind::Trigger {
-            resolve_table_oid(&mut tree, parameters.len() + 1);
-        }
+        let tree = alluvium_syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
         let may_commit = tree.places.iter().any(|(_, name)| ["COMMIT", "ROLLBACK", "CALL", "DO"].contains(name));
-        let mut is_read = vec![false; tree.variables.len()];
-        tree.queries.iter().flat_map(|query| &query.references).for_each(|found| is_read[found.target.variable] = true);
-        Ok(Self { tree, declaration, result, is_read, may_commit })
+        let mut program = Self { is_read: vec![false; tree.variables.len()], tree, declaration, result, may_commit };
+        for reference in program.tree.queries.iter().flat_map(|query| &query.references) {
+            for slot in program.system_slot(&reference.target).into_iter().chain([reference.target.variable]) {
+                program.is_read[slot] = true;
+            }
+        }
+        Ok(program)
     }
 
     /// The slot of FOUND.

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_executor::TriggerCall;
-use alluvium_syntax::ast::{PlProgram, PlReference, PlTarget, PlVariableId};
+use alluvium_executor::{SystemColumn, TriggerCall};
+use alluvium_syntax::ast::{PlTarget, PlVariableId};
 use alluvium_types::{Array, BaseType, DataType, Datum, Record};
 
-use crate::{Host, Instance};
+use crate::program::RoutineKind;
+use crate::{Host, Instance, Program};
 
 /// The variables of a trigger function after NEW and OLD.
 pub(crate) const TRIGGER_VARIABLES: [(&str, DataType); 10] = [
@@ -23,13 +24,20 @@ pub(crate) const TRIGGER_VARIABLES: [(&str, DataType); 10] = [
     ("tg_argv", DataType::array_of(BaseType::Text)),
 ];
 
-/// Makes `NEW.tableoid` and `OLD.tableoid` mean TG_RELID. `new` is the slot of NEW.
-pub(crate) fn resolve_table_oid(tree: &mut PlProgram, new: PlVariableId) {
-    let relid = TRIGGER_VARIABLES.iter().position(|(name, _)| *name == "tg_relid").expect("it is listed");
-    for PlReference { target, .. } in tree.queries.iter_mut().flat_map(|query| &mut query.references) {
-        if (new..new + 2).contains(&target.variable) && target.field.as_deref() == Some("tableoid") {
-            *target = PlTarget { variable: new + 2 + relid, field: None };
-        }
+/// The slots that follow those variables, which have no names: the system columns of NEW (true), then those of OLD.
+pub(crate) fn system_slots() -> impl Iterator<Item = (bool, (SystemColumn, &'static str, DataType))> {
+    [true, false].into_iter().flat_map(|of_new| SystemColumn::ALL.map(|column| (of_new, column)))
+}
+
+impl Program {
+    /// The slot of a system column of NEW or OLD. The column of a view may have the same name, and then hides it.
+    pub(crate) fn system_slot(&self, target: &PlTarget) -> Option<PlVariableId> {
+        let new = self.found() + 1;
+        let is_meant = |of_new: bool, name: &str| {
+            target.variable == new + usize::from(!of_new) && target.field.as_deref() == Some(name)
+        };
+        let at = system_slots().position(|(of_new, (_, name, _))| is_meant(of_new, name))?;
+        (self.declaration.kind == RoutineKind::Trigger).then_some(new + 2 + TRIGGER_VARIABLES.len() + at)
     }
 }
 
@@ -51,6 +59,11 @@ impl Instance {
         for (at, (name, _)) in (2..).zip(TRIGGER_VARIABLES) {
             if self.program.is_read[first + at] {
                 values[at] = variable(name, call, host)?;
+            }
+        }
+        for (at, (of_new, (column, ..))) in (2 + TRIGGER_VARIABLES.len()..).zip(system_slots()) {
+            if self.program.is_read[first + at] {
+                values[at] = call.system_column(column, of_new)?;
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ use crate::transaction::{DdlTransaction, qualified};
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -> Result<()> {
     let kind = if statement.kind == ObjectKind::Procedure { RoutineKind::Procedure } else { RoutineKind::Function };
     let mut function = work.new_function(&statement.name.0, kind)?;
-    function.language = language(statement)?;
+    function.language = language(work, statement)?;
     work.define_signature(&mut function, statement)?;
     function.rows = if function.returns_set { 1000.0 } else { 0.0 };
     apply_options(work, &mut function, &statement.options)?;
@@ -55,7 +55,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRoutine) -> 
     work.put(Object::Function(function))
 }
 
-fn language(statement: &CreateRoutine) -> Result<Language> {
+fn language(work: &DdlTransaction<'_>, statement: &CreateRoutine) -> Result<Language> {
     let written = statement.options.iter().find_map(|option| match option {
         RoutineOption::Language(name) => Some(name.as_str()),
         _ => None,
@@ -67,7 +67,10 @@ fn language(statement: &CreateRoutine) -> Result<Language> {
             Err(invalid_definition("inline SQL function body only valid for language SQL"))
         }
         Some("plpgsql") => Ok(Language::Plpgsql),
-        Some(name @ ("c" | "internal")) => Err(SqlError::unsupported(format!("LANGUAGE {name}"))),
+        Some(name @ ("c" | "internal")) => {
+            work.current_role()?.require_superuser(&format!("permission denied for language {name}"))?;
+            Err(SqlError::unsupported(format!("LANGUAGE {name}")))
+        }
         Some(name) => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist"))),
     }
 }

@@ -217,6 +217,7 @@ impl DdlTransaction<'_> {
                     event,
                     old: None,
                     new: None,
+                    locators: &Default::default(),
                     transition: None,
                     eval,
                     statement: None,

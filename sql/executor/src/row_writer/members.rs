@@ -155,7 +155,7 @@ impl RowWriter {
     ) -> Result<Option<RoutedRow>> {
         let (writer, mut values) = (&member.writer, member.import(row));
         if let Some(triggers) = writer.triggers_before(TriggerEvent::Insert) {
-            if !triggers.before_row(TriggerEvent::Insert, None, Some(&mut values), cx)? {
+            if !triggers.before_row(TriggerEvent::Insert, None, Some(&mut values), &Default::default(), cx)? {
                 return Ok(None);
             }
             if !writer.is_within_bounds(&values, cx)? {
@@ -304,7 +304,13 @@ impl RowWriter {
         cx.eval().session.note_removed_row(target.version)?;
         writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
         cx.note_deleted(&writer.access, old)?;
-        writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
+        writer.after_row(
+            TriggerEvent::Delete,
+            Some(old),
+            None,
+            || writer.old_locator(&target.key, target.version),
+            cx,
+        )?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
         if routed.is_some() {
             self.require_movable(writer, cx)?;
@@ -323,8 +329,9 @@ impl RowWriter {
         {
             capture.insert_in_order(&member.writer.access, &values, cx)?;
         }
+        let (key, version) = (written.key.clone(), written.version);
         cx.note_updated((&member.writer.access, &capture), None, written, &values)?;
-        member.writer.after_insert(&values, cx)?;
+        member.writer.after_insert(&values, Some((&key, version)), cx)?;
         new.push(member_locator_of(member.table().oid));
         Ok(true)
     }

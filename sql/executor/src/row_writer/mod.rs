@@ -36,7 +36,7 @@ pub(super) use read_ahead::{EarlyValues, WriteForecast};
 
 use super::capture::Capture;
 use super::hierarchy::{Members, PartitionLevel};
-use super::trigger::Triggers;
+use super::trigger::{RowLocators, Triggers};
 use super::{CompiledExpr, Context};
 use crate::table::{
     ColumnDecoder, ForeignKeyAccess, LoadFailure, Located, OutOfLineValues, RowBatch, TableAccess, TableLoader,
@@ -273,7 +273,7 @@ impl RowWriter {
     #[inline]
     pub(super) fn propose<'a>(&self, row: &'a mut [Datum], cx: &Context) -> Result<Option<ProposedRow<'a>>> {
         if let Some(triggers) = &self.triggers
-            && !triggers.before_row(TriggerEvent::Insert, None, Some(row), cx)?
+            && !triggers.before_row(TriggerEvent::Insert, None, Some(row), &RowLocators::default(), cx)?
         {
             return Ok(None);
         }
@@ -291,10 +291,12 @@ impl RowWriter {
         buffer: &mut InsertBuffer,
         cx: &Context,
     ) -> Result<(), LoadFailure> {
+        // A table with triggers has no buffer.
+        let mut written = None;
         match buffer {
             InsertBuffer::None if self.is_view => {}
             InsertBuffer::None | InsertBuffer::Partitions(_) => {
-                cx.note_written(&self.access, &self.access.insert(cx.write_context(), row)?)
+                cx.note_written(&self.access, written.insert(self.access.insert(cx.write_context(), row)?))
             }
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
@@ -302,14 +304,14 @@ impl RowWriter {
         if let Some(capture) = self.change_capture(cx)? {
             capture.insert_in_order(&self.access, row, cx)?;
         }
-        Ok(self.after_insert(row, cx)?)
+        Ok(self.after_insert(row, written.as_ref().map(|written| (&written.key[..], written.version)), cx)?)
     }
 
     /// The steps that follow the write of a new row.
     #[inline]
-    fn after_insert(&self, row: &[Datum], cx: &Context) -> Result<()> {
+    fn after_insert(&self, row: &[Datum], stored: Option<(&[u8], RowVersion)>, cx: &Context) -> Result<()> {
         self.record_keys(None, row, cx)?;
-        self.after_row(TriggerEvent::Insert, None, Some(row), cx)?;
+        self.after_row(TriggerEvent::Insert, None, Some(row), || RowLocators::new(None, stored), cx)?;
         self.check(&self.check_options, row, cx)
     }
 
@@ -468,9 +470,12 @@ impl RowWriter {
         if let Some(pending) = pending {
             pending.finish(&self.access, &written, cx)?;
         }
+        let stored = self.triggers.is_some().then(|| (written.key.clone(), written.version));
         cx.note_updated((&self.access, &capture), Some(&target.key), written, new)?;
         self.record_keys(Some(old), new, cx)?;
-        self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
+        let stored = stored.as_ref().map(|(key, version)| (&key[..], *version));
+        let locators = || RowLocators::new(Some((&target.key, target.version)), stored);
+        self.after_row(TriggerEvent::Update, Some(old), Some(new), locators, cx)?;
         in_views.map(|()| true)
     }
 
@@ -496,7 +501,8 @@ impl RowWriter {
             self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
             cx.note_deleted(&self.access, old)?;
         }
-        self.after_row(TriggerEvent::Delete, Some(old), None, cx).map(|()| true)
+        self.after_row(TriggerEvent::Delete, Some(old), None, || self.old_locator(&target.key, target.version), cx)
+            .map(|()| true)
     }
     /// Runs the triggers before an update, or before a deletion without `new`. 27000 if they have written the row themselves.
     fn before_change(
@@ -511,7 +517,7 @@ impl RowWriter {
             Some(_) => (TriggerEvent::Update, RowLockMode::NoKeyUpdate),
             None => (TriggerEvent::Delete, RowLockMode::Exclusive),
         };
-        if !triggers.before_row(event, Some(old), new, cx)? {
+        if !triggers.before_row(event, Some(old), new, &self.old_locator(&target.key, target.version), cx)? {
             return Ok(false);
         }
         self.require_unwritten(target, mode, cx).map(|()| true)
@@ -526,9 +532,21 @@ impl RowWriter {
         Ok(())
     }
 
+    /// The locators of a change whose new row, if any, is not stored.
+    fn old_locator(&self, key: &[u8], version: RowVersion) -> RowLocators {
+        RowLocators::new((!self.is_view).then_some((key, version)), None)
+    }
+
     #[inline]
-    fn after_row(&self, event: TriggerEvent, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<()> {
-        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, cx))
+    fn after_row(
+        &self,
+        event: TriggerEvent,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+        locators: impl Fn() -> RowLocators,
+        cx: &Context,
+    ) -> Result<()> {
+        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, locators, cx))
     }
 
     #[inline]

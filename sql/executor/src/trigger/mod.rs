@@ -4,6 +4,7 @@
 //! are queued with their rows, and run when the statement and its referential actions have finished.
 
 mod queue;
+mod system_columns;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use alluvium_planner::plan::PlannedTrigger;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row, RowType};
 pub use queue::{AfterTriggers, DeferredEvent, EventLog, TransitionTables};
+pub use system_columns::{RowLocators, SystemColumn};
 
 use super::{CompiledExpr, Context};
 
@@ -29,6 +31,8 @@ pub struct TriggerCall<'a> {
     pub old: Option<&'a [Datum]>,
     /// NEW.
     pub new: Option<&'a [Datum]>,
+    /// The places of OLD and NEW in the table.
+    pub locators: &'a RowLocators,
     /// All rows that the statement has changed, if a trigger has asked for them.
     pub transition: Option<&'a Arc<TransitionTables>>,
     /// The context of the statement.
@@ -115,6 +119,7 @@ impl Triggers {
         trigger: &CompiledTrigger,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
+        locators: &RowLocators,
         cx: &Context,
     ) -> Result<Option<Row>> {
         let narrowed =
@@ -127,6 +132,7 @@ impl Triggers {
             event: trigger.event,
             old: live_old.as_deref().or(old),
             new: live_new.as_deref().or(new),
+            locators,
             transition: None,
             eval: &cx.exec().eval,
             statement: Some(cx.statement()),
@@ -143,13 +149,14 @@ impl Triggers {
         event: TriggerEvent,
         old: Option<&[Datum]>,
         mut new: Option<&mut [Datum]>,
+        locators: &RowLocators,
         cx: &Context,
     ) -> Result<bool> {
         for (_, trigger) in self.of(event, false, true) {
             if !self.holds(trigger, old, new.as_deref(), cx)? {
                 continue;
             }
-            let Some(returned) = self.call(trigger, old, new.as_deref(), cx)? else { return Ok(false) };
+            let Some(returned) = self.call(trigger, old, new.as_deref(), locators, cx)? else { return Ok(false) };
             if let Some(new) = &mut new {
                 self.table.live_columns().zip(returned).for_each(|((at, _), value)| new[at] = value);
             }
@@ -163,13 +170,14 @@ impl Triggers {
         event: TriggerEvent,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
+        locators: impl Fn() -> RowLocators,
         cx: &Context,
     ) -> Result<()> {
         self.capture(event, old, new, cx)?;
         for (at, trigger) in self.of(event, true, true) {
             if self.holds(trigger, old, new, cx)? {
                 let values = old.into_iter().chain(new).flat_map(|row| self.live(row));
-                cx.after_triggers().push_row(self, at, values, cx.exec())?;
+                cx.after_triggers().push_row(self, at, locators().0.into_iter().chain(values), cx.exec())?;
             }
         }
         Ok(())
@@ -209,7 +217,7 @@ impl Triggers {
             let is_first = cx.after_triggers().begin(self.table.oid, event);
             for (_, trigger) in self.of(event, false, false) {
                 if is_first && self.holds(trigger, None, None, cx)? {
-                    self.call(trigger, None, None, cx)?;
+                    self.call(trigger, None, None, &RowLocators::default(), cx)?;
                 }
             }
         }

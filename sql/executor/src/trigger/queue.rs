@@ -10,7 +10,7 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::{EvalContext, FunctionRows, Volatility};
 use alluvium_types::{Datum, Row};
 
-use super::{TriggerCall, Triggers};
+use super::{RowLocators, TriggerCall, Triggers};
 use crate::ExecContext;
 use crate::spill::{RowBuffer, RowPosition};
 
@@ -39,7 +39,7 @@ pub struct AfterTriggers {
     sources: Vec<Arc<Triggers>>,
     /// The statement, if a trigger function is not volatile and will read through it.
     statement: Option<OpenStatement>,
-    /// Events of row triggers: the source, the trigger's place in it, then OLD and NEW.
+    /// Events of row triggers: the source, the trigger's place in it, the two locators, then OLD and NEW.
     rows: RowBuffer,
     /// Events of statement triggers: the number of row events before it, the source and the trigger's place.
     statements: Vec<(usize, usize, usize)>,
@@ -48,14 +48,18 @@ pub struct AfterTriggers {
     transitions: Vec<((Oid, TriggerEvent), TransitionTables)>,
 }
 
-/// OLD and NEW in the values of an event.
-fn split(event: TriggerEvent, values: &[Datum]) -> (Option<&[Datum]>, Option<&[Datum]>) {
-    match event {
+/// The locators, OLD and NEW of an event.
+type EventRows<'a> = (RowLocators, Option<&'a [Datum]>, Option<&'a [Datum]>);
+
+fn split(event: TriggerEvent, values: &[Datum]) -> Result<EventRows<'_>> {
+    let (locators, values) = values.split_first_chunk::<2>().ok_or_else(damaged)?;
+    let (old, new) = match event {
         TriggerEvent::Insert => (None, Some(values)),
         TriggerEvent::Delete => (Some(values), None),
         TriggerEvent::Update => (Some(&values[..values.len() / 2]), Some(&values[values.len() / 2..])),
         TriggerEvent::Truncate => (None, None),
-    }
+    };
+    Ok((RowLocators(locators.clone()), old, new))
 }
 
 fn damaged() -> SqlError {
@@ -159,7 +163,7 @@ impl AfterTriggers {
             let source = sources.get(source).ok_or_else(damaged)?;
             let compiled = source.list.get(at).ok_or_else(damaged)?;
             let (table, row_type, event) = (&*source.table, &source.row_type, compiled.event);
-            let (old, new) = values.map_or((None, None), |values| split(event, values));
+            let (locators, old, new) = values.map(|values| split(event, values)).transpose()?.unwrap_or_default();
             let transition = transitions.iter().find(|(key, _)| *key == (table.oid, event)).map(|(_, tables)| tables);
             fire(&TriggerCall {
                 table,
@@ -168,6 +172,7 @@ impl AfterTriggers {
                 event,
                 old,
                 new,
+                locators: &locators,
                 transition,
                 eval,
                 statement,
@@ -191,7 +196,7 @@ impl AfterTriggers {
 
 /// The events of deferred triggers, in the order in which they occurred.
 pub struct EventLog {
-    /// The table, the trigger and the kind of change, then OLD and NEW.
+    /// The table, the trigger and the kind of change, the two locators, then OLD and NEW.
     rows: RowBuffer,
 }
 
@@ -221,7 +226,8 @@ impl EventLog {
     /// Appends the event of a row trigger.
     pub fn push(&mut self, call: &TriggerCall<'_>) -> Result<()> {
         let head = [call.table.oid, call.trigger.oid, call.event as u32].map(Datum::Oid);
-        self.rows.push(head.into_iter().chain(call.old.into_iter().chain(call.new).flatten().cloned()).collect())
+        let values = call.locators.0.iter().chain(call.old.into_iter().chain(call.new).flatten());
+        self.rows.push(head.into_iter().chain(values.cloned()).collect())
     }
 
     /// Reads the next event, and returns its table and its trigger.
@@ -235,12 +241,11 @@ impl EventLog {
 }
 
 impl DeferredEvent {
-    /// The kind of change, OLD and NEW.
-    pub fn change(&self) -> Result<(TriggerEvent, Option<&[Datum]>, Option<&[Datum]>)> {
+    /// The kind of change, with the locators, OLD and NEW.
+    pub fn change(&self) -> Result<(TriggerEvent, EventRows<'_>)> {
         let [_, _, Datum::Oid(kind), values @ ..] = self.row.as_slice() else { return Err(damaged()) };
         let events = [TriggerEvent::Insert, TriggerEvent::Delete, TriggerEvent::Update];
         let event = events.into_iter().find(|event| *event as u32 == *kind).ok_or_else(damaged)?;
-        let (old, new) = split(event, values);
-        Ok((event, old, new))
+        Ok((event, split(event, values)?))
     }
 }

@@ -94,7 +94,7 @@ impl Runner {
                 continue;
             }
             self.context.deferred().triggers.advance(trigger.oid, read);
-            let ((event, old, new), row_type) = (pending.change()?, &table.row_type());
+            let ((event, (locators, old, new)), row_type) = (pending.change()?, &table.row_type());
             self.call_trigger(&TriggerCall {
                 table,
                 row_type,
@@ -102,6 +102,7 @@ impl Runner {
                 event,
                 old,
                 new,
+                locators: &locators,
                 transition: None,
                 eval,
                 statement: None,
