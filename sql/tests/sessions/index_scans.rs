@@ -178,6 +178,11 @@ fn trigram_indexes_count_matches_and_order_by_distance() {
                 ("select count(*), sum(id) from t where 'name12' <% s", &["Index Cond"]),
                 ("select s <-> 'name123' from t order by 1 limit 30", ordered),
                 ("select 'name12' <-> s from t where id % 7 <> 0 order by 1", ordered),
+                ("select 'name12' <<-> s from t order by 1 limit 1200", ordered),
+                ("select s <->> 'ame123 mor' from t order by 1 limit 30", ordered),
+                ("select 'more' <<<-> s from t order by 1", ordered),
+                ("select s <->>> 'name77' from t order by 1 limit 30", ordered),
+                ("select s <<-> 'a name12' from t order by 1 limit 30", &["!Order By"]),
                 ("select s <-> '' from t order by 1 limit 3", ordered),
             ],
         );

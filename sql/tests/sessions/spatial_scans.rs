@@ -90,8 +90,12 @@ fn cubes_of_any_dimensions_are_searched() {
     let (mut windows, mut nearest) = (Vec::new(), Vec::new());
     for value in ["(4)", "(3,1),(8,2)", "(2,-1,1)", "(0,0,-5,1),(9,3,5,4)", "()"] {
         windows.extend(["&&", "@>", "<@", "="].map(|operator| selecting(&format!("q {operator} '{value}'"))));
-        nearest.push(format!("select q <-> '{value}' from t order by 1 limit 200"));
+        nearest.extend(["<->", "<#>", "<=>"].map(|by| format!("select q {by} '{value}' from t order by 1 limit 200")));
     }
+    nearest.push("select '(1,2)' <#> q from t order by 1".into());
+    // Adding zero removes the sign of a zero, which has no place in the order.
+    let by_bound = |number: i32| format!("select (q ~> {number}) + 0 from t order by q ~> {number} limit 250");
+    nearest.extend((1..=8).flat_map(|number| [number, -number]).map(by_bound));
     windows.push(selecting("earth_box(ll_to_earth(75, 170), 900000) @> ll_to_earth(lat, lon)"));
     nearest.push("select id from t order by ll_to_earth(lat, lon) <-> ll_to_earth(48, 11) limit 5".into());
     check_all(&setup, &windows, &["Index Cond"]);
@@ -142,7 +146,19 @@ fn a_search_reads_few_entries() {
         "create function tested(point) returns bool stable cost 0.001 language plpgsql as 'begin return counted() > 0; end';
          create function counted() returns bigint language sql as $$select nextval('tests')$$",
     );
-    for query in ["order by p <-> point '(31.7,32.1)' limit 10", "and p <@ box '(30,30),(34,34)'"] {
+    run(&mut session, "create extension cube; alter table t add q cube");
+    run(
+        &mut session,
+        "update t set q = cube(array[p[0] + p[1] / 100, p[1]]); create index on t using gist (q); analyze t",
+    );
+    for query in [
+        "order by p <-> point '(31.7,32.1)' limit 10",
+        "and p <@ box '(30,30),(34,34)'",
+        "order by q <#> '(31.7,32.1)' limit 10",
+        "order by q <=> '(31.7,32.1)' limit 10",
+        "order by q ~> 1 limit 10",
+        "order by q ~> -2 limit 10",
+    ] {
         run(&mut session, "select setval('tests', 1)");
         run(&mut session, &format!("select p from t where tested(p) {query}"));
         assert_eq!(answer(&mut session, "select currval('tests') between 10 and 40"), "t\nSELECT 1", "{query}");

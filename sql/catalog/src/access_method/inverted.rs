@@ -54,12 +54,18 @@ impl AccessMethod for Inverted {
     }
 
     fn orders_by(&self, key: &KeyColumn, operator: Intrinsic, value: DataType) -> bool {
-        operator == Intrinsic::Distance
-            && match class(key) {
-                TermClass::Trigrams => value.category() == Category::String,
-                TermClass::Extent => spatial::has_extent(value),
-                _ => false,
+        use Intrinsic::{
+            ChebyshevDistance, CubeBound, Distance, DistanceOfWord, StrictDistanceOfWord, TaxicabDistance,
+        };
+        match (class(key), operator) {
+            // The shared trigrams bound a similarity only if the searched text is the word.
+            (TermClass::Trigrams, Distance | DistanceOfWord | StrictDistanceOfWord) => {
+                value.category() == Category::String
             }
+            (TermClass::Extent, Distance | TaxicabDistance | ChebyshevDistance) => spatial::has_extent(value),
+            (TermClass::Extent, CubeBound) => value.same_type(DataType::INT4),
+            _ => false,
+        }
     }
 
     fn search_work(&self, found: f64) -> SearchWork {

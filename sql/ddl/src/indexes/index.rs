@@ -20,10 +20,15 @@ pub(crate) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Resu
     require_default_class(IndexMethod::BTree, data_type, eval)
 }
 
-/// The same for a method that indexes whole values.
+/// Whether a column is one of boxes in a BRIN index. Its entries are ordered by their bytes, which no operator searches.
+fn is_brin_of_boxes(method: IndexMethod, data_type: DataType) -> bool {
+    method == IndexMethod::Brin && data_type.same_type(DataType::new(BaseType::Box))
+}
+
+/// 42704 for types without a default class of a method that indexes whole values.
 fn require_default_class(method: IndexMethod, data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if method == IndexMethod::Brin && data_type.same_type(DataType::new(BaseType::Box)) {
-        return Err(SqlError::unsupported("a BRIN index on type box"));
+    if is_brin_of_boxes(method, data_type) {
+        return Ok(());
     }
     if data_type.has_equality()
         && !matches!(data_type.base, BaseType::Cid | BaseType::Lquery | BaseType::Ltxtquery)
@@ -320,6 +325,8 @@ impl DdlTransaction<'_> {
             self.inverted_class(index.method, class, data_type)?
         } else {
             require_default_class(index.method, data_type, self.context.eval)?;
+            let class =
+                class.filter(|class| *class != "box_inclusion_ops" || !is_brin_of_boxes(index.method, data_type));
             class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));

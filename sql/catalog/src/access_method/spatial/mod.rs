@@ -12,6 +12,7 @@
 //! The grids are fixed, so an entry depends on its row alone, and writers share nothing. Searches round outwards, and always give
 //! the rows without an extent: the caller rechecks every row.
 
+mod goal;
 mod grid;
 pub(super) mod nearest;
 #[cfg(test)]

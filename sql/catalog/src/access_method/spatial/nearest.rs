@@ -10,10 +10,10 @@ use std::collections::BinaryHeap;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, Statement};
 use alluvium_types::Datum;
-use alluvium_types::geometry::Extent;
 
+use super::Column;
+use super::goal::Goal;
 use super::grid::{Grid, ones};
-use super::{Column, margin};
 use crate::access_method::{IndexCondition, IndexReader, Neighbours};
 
 /// Entries that are read from a cell in each direction.
@@ -60,8 +60,7 @@ impl Eq for Queued {}
 
 struct Search {
     column: Column,
-    target: Extent,
-    margin: f64,
+    goal: Goal,
     queue: BinaryHeap<Queued>,
     queued_bytes: usize,
     memory_bytes: usize,
@@ -69,18 +68,15 @@ struct Search {
     abandoned_at: Option<f64>,
 }
 
-/// The rows by their distance from a value; `None` if that has no place on a grid.
+/// The rows by their distance from a value; `None` if the codes tell nothing of it.
 pub(in crate::access_method) fn search(
     index: IndexReader<'_>,
     distance: &IndexCondition<Datum>,
 ) -> Result<Option<Box<dyn Neighbours>>> {
-    let Some(target) = Extent::of(&distance.value)?.filter(|target| Grid::place(target).is_some()) else {
-        return Ok(None);
-    };
+    let Some(goal) = Goal::of(distance)? else { return Ok(None) };
     let mut search = Search {
         column: Column { tree: index.tree, number: distance.column },
-        target,
-        margin: margin(&target),
+        goal,
         queue: BinaryHeap::new(),
         queued_bytes: 0,
         memory_bytes: index.memory_bytes,
@@ -89,7 +85,7 @@ pub(in crate::access_method) fn search(
     for grid in search.column.grids(index.statement)? {
         match grid {
             Some(grid) => search.push_cells(grid, [0, ones(grid.code_bits())]),
-            None => search.push(0.0, Item::Unplaced),
+            None => search.push(search.goal.least_of_any(), Item::Unplaced),
         }
     }
     Ok(Some(Box::new(search)))
@@ -106,22 +102,12 @@ impl Search {
         self.queued_bytes <= self.memory_bytes
     }
 
-    /// A lower bound of the distances of the values in a cell. A step is added on each side for the rounding of large values.
-    fn distance(&self, grid: Grid, [first, last]: [u128; 2]) -> f64 {
-        let gap = |axis: usize| {
-            let low = grid.start_of(grid.step_in(first, axis) - 1);
-            let high = grid.start_of(grid.step_in(last, grid.high_dimension(axis)) + 2);
-            ((low - self.target.high[axis]).max(self.target.low[axis] - high) - self.margin).max(0.0)
-        };
-        (0..grid.axes).map(gap).map(|gap| gap * gap).sum::<f64>().sqrt()
-    }
-
     /// Queues a range of codes as the fewest cells.
     fn push_cells(&mut self, grid: Grid, [mut first, last]: [u128; 2]) {
         loop {
             let fitting = (last - first).checked_add(1).map_or(u128::BITS, u128::ilog2);
             let cell = [first, first | ones(first.trailing_zeros().min(fitting))];
-            self.push(self.distance(grid, cell), Item::Cell(grid, cell));
+            self.push(self.goal.least_in(grid, cell), Item::Cell(grid, cell));
             if cell[1] == last {
                 return;
             }
@@ -131,7 +117,7 @@ impl Search {
 
     fn open_cell(&mut self, statement: &Statement, grid: Grid, [first, last]: [u128; 2]) -> Result<()> {
         let start = grid.code(|dimension| {
-            let wanted = grid.step_of(self.target.low[dimension % grid.axes]);
+            let wanted = self.goal.best_step(grid, dimension);
             wanted.clamp(grid.step_in(first, dimension), grid.step_in(last, dimension))
         });
         if start > first {
@@ -164,7 +150,7 @@ impl Search {
             }
         }
         for (code, key) in batch {
-            self.push(self.distance(grid, [code; 2]), Item::Row(key));
+            self.push(self.goal.least_in(grid, [code; 2]), Item::Row(key));
         }
         if let Some(code) = following {
             // No entry lies between the two codes, so the rest may begin with the largest cell that has only the second.

@@ -83,7 +83,7 @@ impl Planner<'_> {
         };
         // The indexes of the members may give the order of a distance.
         let is_distance = |key: &Scalar| {
-            matches!(key, Scalar::Call { function, args, .. } if function.intrinsic() == Some(Intrinsic::Distance)
+            matches!(key, Scalar::Call { function, args, .. } if function.intrinsic().is_some_and(Intrinsic::is_ordering)
                 && args.iter().all(|arg| is_safe(arg) || arg.is_stable_constant()))
         };
         let demand = Demand { order: leading(order, |key| is_safe(key) || is_distance(key)), ..demand };

@@ -96,7 +96,7 @@ impl Target {
         let data_type = self.column(field).data_type;
         (!data_type.array
             && matches!(data_type.base, Date | Int2 | Int4 | Int8 | Text | Timestamp | Timestamptz | Uuid | Varchar))
-            || indexed.any(|indexed| indexed.column == self.positions[field])
+            || data_type.has_equality() && indexed.any(|indexed| indexed.column == self.positions[field])
     }
 
     pub fn insert_text(&self) -> String {

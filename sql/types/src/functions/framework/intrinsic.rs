@@ -104,6 +104,17 @@ pub enum Intrinsic {
     HasStrictlySimilarWord,
     /// `<->`, named after its meaning for all types but `tsquery`. That of vectors has the next tag.
     Distance,
+    /// `<<->`: the distance of a word from the most similar part of a text. The next has its operands exchanged.
+    WordDistanceIn,
+    DistanceOfWord,
+    StrictWordDistanceIn,
+    StrictDistanceOfWord,
+    /// `<#>` of cubes.
+    TaxicabDistance,
+    /// `<=>` of cubes.
+    ChebyshevDistance,
+    /// `~>`: a bound of a cube.
+    CubeBound,
     /// A distance operator of the extension `vector`.
     VectorDistance(Metric),
     /// `@@`
@@ -190,6 +201,13 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("<<%", Intrinsic::StrictlySimilarWordIn),
     ("%>>", Intrinsic::HasStrictlySimilarWord),
     ("<->", Intrinsic::Distance),
+    ("<<->", Intrinsic::WordDistanceIn),
+    ("<->>", Intrinsic::DistanceOfWord),
+    ("<<<->", Intrinsic::StrictWordDistanceIn),
+    ("<->>>", Intrinsic::StrictDistanceOfWord),
+    ("<#>", Intrinsic::TaxicabDistance),
+    ("<=>", Intrinsic::ChebyshevDistance),
+    ("~>", Intrinsic::CubeBound),
     ("@@", Intrinsic::Matches),
     ("@@@", Intrinsic::Matches),
     ("<<", Intrinsic::Subnet),
@@ -246,12 +264,21 @@ impl Intrinsic {
         OPERATORS.iter().chain(GEOMETRIC_OPERATORS).find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
     }
 
-    /// The predicate that gives the same result with the operands exchanged, if it has one.
+    /// Whether an index may give the rows in the exact order of its result.
+    pub fn is_ordering(self) -> bool {
+        use Intrinsic::*;
+        matches!(self, Distance | TaxicabDistance | ChebyshevDistance | CubeBound)
+            || matches!(self, WordDistanceIn | DistanceOfWord | StrictWordDistanceIn | StrictDistanceOfWord)
+    }
+
+    /// The operator that gives the same result with the operands exchanged, if it has one.
     pub fn commutator(self) -> Option<Self> {
         let pairs = [
             (Self::Contains, Self::ContainedBy),
             (Self::SimilarWordIn, Self::HasSimilarWord),
             (Self::StrictlySimilarWordIn, Self::HasStrictlySimilarWord),
+            (Self::WordDistanceIn, Self::DistanceOfWord),
+            (Self::StrictWordDistanceIn, Self::StrictDistanceOfWord),
             (Self::Subnet, Self::Supernet),
             (Self::Position(Position::Left), Self::Position(Position::Right)),
             (Self::Position(Position::Below), Self::Position(Position::Above)),
@@ -260,7 +287,7 @@ impl Intrinsic {
         match self {
             Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
             Self::Overlaps | Self::Similar | Self::Matches | Self::VectorDistance(_) => Some(self),
-            Self::Position(Position::Same) => Some(self),
+            Self::Position(Position::Same) | Self::TaxicabDistance | Self::ChebyshevDistance => Some(self),
             _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
         }
     }

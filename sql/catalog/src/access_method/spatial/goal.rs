@@ -1,0 +1,67 @@
+//! [`Goal`]: the number by which a search for nearest neighbours orders its rows.
+
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::geometry::Extent;
+
+use super::grid::Grid;
+use super::margin;
+use crate::access_method::IndexCondition;
+
+pub(super) enum Goal {
+    /// The distance from an extent by an operator.
+    Distance { operator: Intrinsic, target: Extent, margin: f64 },
+    /// The lower or the upper bound on an axis.
+    Bound { axis: usize, is_upper: bool, is_negated: bool },
+}
+
+impl Goal {
+    /// `None` for a value that has no place on a grid, and for an axis that no code has.
+    pub fn of(ordering: &IndexCondition<Datum>) -> Result<Option<Self>> {
+        if let (Intrinsic::CubeBound, Datum::Int4(number)) = (ordering.operator, &ordering.value) {
+            let at = (number.unsigned_abs() as usize).checked_sub(1).filter(|at| at / 2 < Extent::MAX_AXES);
+            return Ok(at.map(|at| Self::Bound { axis: at / 2, is_upper: at % 2 == 1, is_negated: *number < 0 }));
+        }
+        let target = Extent::of(&ordering.value)?.filter(|target| Grid::place(target).is_some());
+        Ok(target.map(|target| Self::Distance { operator: ordering.operator, target, margin: margin(&target) }))
+    }
+
+    /// A lower bound for the values without a place.
+    pub fn least_of_any(&self) -> f64 {
+        if matches!(self, Self::Distance { .. }) { 0.0 } else { f64::NEG_INFINITY }
+    }
+
+    /// A lower bound for the values in a cell. A step is added on each side for the rounding of large values.
+    pub fn least_in(&self, grid: Grid, [first, last]: [u128; 2]) -> f64 {
+        let low = |dimension: usize| grid.start_of(grid.step_in(first, dimension) - 1);
+        let high = |dimension: usize| grid.start_of(grid.step_in(last, dimension) + 2);
+        match self {
+            Self::Distance { operator, target, margin } => {
+                let gaps = (0..grid.axes).map(|axis| {
+                    let gap = (low(axis) - target.high[axis]).max(target.low[axis] - high(grid.high_dimension(axis)));
+                    (gap - margin).max(0.0)
+                });
+                match operator {
+                    Intrinsic::TaxicabDistance => gaps.sum(),
+                    Intrinsic::ChebyshevDistance => gaps.fold(0.0, f64::max),
+                    _ => gaps.map(|gap| gap * gap).sum::<f64>().sqrt(),
+                }
+            }
+            Self::Bound { axis, .. } if *axis >= grid.axes => 0.0,
+            Self::Bound { axis, is_upper, is_negated } => {
+                let dimension = if *is_upper { grid.high_dimension(*axis) } else { *axis };
+                if *is_negated { -high(dimension) } else { low(dimension) }
+            }
+        }
+    }
+
+    /// The step of a dimension at which the number is least. It may be beyond the grid.
+    pub fn best_step(&self, grid: Grid, dimension: usize) -> i64 {
+        match self {
+            Self::Distance { target, .. } => grid.step_of(target.low[dimension % grid.axes]),
+            Self::Bound { is_negated: false, .. } => 0,
+            Self::Bound { is_negated: true, .. } => grid.last_step(),
+        }
+    }
+}
