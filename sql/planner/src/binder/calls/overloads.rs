@@ -83,6 +83,12 @@ impl<'c> Binder<'c> {
             self.record_extension(pos, extension);
         }
         if resolved.function.is_builtin() {
+            // Arrays of shapes or of json have no order that a hash table or an index could use: the operator reports that.
+            let is_comparison =
+                matches!(resolved.function.intrinsic(), Some(alluvium_types::functions::Intrinsic::Compare(_)));
+            if is_comparison && resolved.args.iter().all(|operand| operand.array && !operand.has_equality()) {
+                resolved.function = resolved.function.untagged();
+            }
             return Ok(resolved);
         }
         self.typed_operator(resolved, schema, &left.into_iter().chain([right]).collect::<Vec<_>>())

@@ -397,6 +397,7 @@ impl Binder<'_> {
             all.extend(items.iter().cloned());
             // All of one type: one list. Else each is compared on its own, as Postgres does.
             if let Ok(common) = self.common_type(&all, "IN")
+                && common.has_equality()
                 && let Ok(resolved) = resolve::builtin_operator("=", Some(common), common)
                 && resolved.function.is_equality()
                 && resolved

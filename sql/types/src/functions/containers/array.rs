@@ -52,7 +52,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if args[0].is_null() {
             return Ok(Datum::Null);
         }
-        let from = array(&args[0])?;
+        let from = searched(&args[0])?;
         let lower = one_dimension(from)?;
         let position = |(index, item)| same(item, &args[1]).then(|| Datum::Int4(lower + index as i32));
         let found = from.elements.iter().enumerate().map_polled(position).filter_map(Result::transpose);
@@ -64,7 +64,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if args[0].is_null() {
             return Ok(Datum::Null);
         }
-        let from = array(&args[0])?;
+        let from = searched(&args[0])?;
         if from.dimensions.len() > 1 {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -82,7 +82,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if args[0].is_null() {
             return Ok(Datum::Null);
         }
-        let from = array(&args[0])?;
+        let from = searched(&args[0])?;
         let change = |item: &Datum| if same(item, &args[1]) { args[2].clone() } else { item.clone() };
         let elements = from.elements.iter().map_polled(change).collect::<Result<_>>()?;
         Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions: from.dimensions.clone(), elements })))
@@ -237,7 +237,7 @@ fn position(args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() {
         return Ok(Datum::Null);
     }
-    let from = array(&args[0])?;
+    let from = searched(&args[0])?;
     let lower = one_dimension(from)?;
     let start = match args.get(2) {
         None => lower,
@@ -342,4 +342,10 @@ fn slice(args: &[Datum]) -> Result<Datum> {
     let elements = elements.map(|(_, element)| element.clone()).collect();
     let dimensions = ranges.iter().map(|(first, last)| ((last - first + 1) as u32, 1)).collect();
     Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions, elements })))
+}
+
+/// An array in which an element is searched. 42883 if it has elements without an equality.
+fn searched(value: &Datum) -> Result<&Array> {
+    let found = array(value)?;
+    if found.elements.is_empty() { Ok(found) } else { found.require_equality().map(|()| found) }
 }

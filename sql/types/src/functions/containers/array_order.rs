@@ -55,11 +55,30 @@ fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Datum
     Datum::Array(Arc::new(Array { element: from.element, dimensions, elements: items.concat() }))
 }
 
-fn sort(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+impl Array {
+    /// 42883 unless its element type has an equality.
+    pub(crate) fn require_equality(&self) -> Result<()> {
+        self.require_comparison("an equality operator")
+    }
+
+    /// 42883 unless its element type has an order.
+    pub(crate) fn require_order(&self) -> Result<()> {
+        self.require_comparison("a comparison function")
+    }
+
+    fn require_comparison(&self, wanted: &str) -> Result<()> {
+        if self.element.has_equality() {
+            return Ok(());
+        }
+        let message = format!("could not identify {wanted} for type {}", self.element.builtin_name());
+        Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message))
+    }
+}
+
+fn sort(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (from, descending) = (array(&args[0])?, args.get(1).map_or(Ok(false), boolean)?);
-    if from.elements.len() > 1 && !from.element.has_equality() {
-        let message = format!("could not identify a comparison function for type {}", from.element.name(context));
-        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+    if from.elements.len() > 1 {
+        from.require_order()?;
     }
     // Within a subarray, null is the greatest value.
     let nulls_first = args.get(2).filter(|_| from.dimensions.len() == 1).map_or(Ok(descending), boolean)?;

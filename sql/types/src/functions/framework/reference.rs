@@ -120,6 +120,15 @@ impl<F: Builtin> FunctionRef<F> {
         Self(Target::Builtin { function, intrinsic, quick })
     }
 
+    /// The same without its [`Intrinsic`] tag, so that it is always called.
+    #[must_use]
+    pub fn untagged(mut self) -> Self {
+        if let Target::Builtin { intrinsic, .. } = &mut self.0 {
+            *intrinsic = None;
+        }
+        self
+    }
+
     /// A reference to a routine; `None` if it is of another kind.
     pub fn routine(routine: &Arc<Routine>) -> Option<Self> {
         (routine.kind() == F::KIND).then(|| Self(Target::Routine(Arc::clone(routine))))

@@ -23,6 +23,29 @@ evaluators! {
     greater_equal: is_ge;
 }
 
+/// Arrays. Their element type must have the comparison, unless their shapes decide an equality.
+macro_rules! array_evaluators {
+    ($($name:ident: $plain:ident $is_equality:literal;)*) => {
+        $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            match args {
+                [Datum::Array(left), _] if !$is_equality => left.require_order()?,
+                [Datum::Array(left), Datum::Array(right)] if left.dimensions == right.dimensions => left.require_equality()?,
+                _ => {}
+            }
+            $plain(context, args)
+        })*
+    };
+}
+
+array_evaluators! {
+    array_equal: equal true;
+    array_not_equal: not_equal true;
+    array_less: less false;
+    array_less_equal: less_equal false;
+    array_greater: greater false;
+    array_greater_equal: greater_equal false;
+}
+
 /// Dates, timestamps and timestamptz against each other: brought to a common type first.
 macro_rules! mixed_evaluators {
     ($($name:ident: $test:ident;)*) => {
@@ -79,12 +102,12 @@ macro_rules! comparisons {
             )*
             operator("=", &[DataType::XID, DataType::XID], DataType::BOOL, equal),
             operator("<>", &[DataType::XID, DataType::XID], DataType::BOOL, not_equal),
-            operator("=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, equal),
-            operator("<>", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, not_equal),
-            operator("<", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, less),
-            operator("<=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, less_equal),
-            operator(">", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, greater),
-            operator(">=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, greater_equal),
+            operator("=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_equal),
+            operator("<>", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_not_equal),
+            operator("<", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_less),
+            operator("<=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_less_equal),
+            operator(">", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_greater),
+            operator(">=", &[ANY_ARRAY, ANY_ARRAY], DataType::BOOL, array_greater_equal),
             operator("=", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, equal),
             operator("<>", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, not_equal),
             operator("<", &[ANY_ENUM, ANY_ENUM], DataType::BOOL, less),

@@ -17,7 +17,7 @@ const COMPATIBLE: DataType = DataType::new(BaseType::AnyCompatible);
 
 fn arrays<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a Array, &'a Array)> {
     match args {
-        [Datum::Array(left), Datum::Array(right)] => Ok((left, right)),
+        [Datum::Array(left), Datum::Array(right)] => left.require_equality().map(|()| (&**left, &**right)),
         _ => Err(mistyped(name, args)),
     }
 }
