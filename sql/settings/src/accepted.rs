@@ -4,7 +4,7 @@
 
 use super::setting::{Definition, Effect, Kind, Unit, integer, of_server};
 
-const fn accepted(name: &'static str, kind: Kind, default: &'static str) -> Definition {
+pub(super) const fn accepted(name: &'static str, kind: Kind, default: &'static str) -> Definition {
     Definition::new(name, kind, default, Effect::None, "Accepted, no effect.")
 }
 
@@ -42,11 +42,6 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("geqo_threshold", integer(2, 2_147_483_647, Unit::None), "12"),
     accepted("gin_fuzzy_search_limit", integer(0, 2_147_483_647, Unit::None), "0"),
     accepted("hash_mem_multiplier", REAL, "2"),
-    accepted("hnsw.iterative_scan", Kind::Enum(&["off", "relaxed_order", "strict_order"]), "off"),
-    accepted("hnsw.max_scan_tuples", integer(1, 2_147_483_647, Unit::None), "20000"),
-    accepted("hnsw.scan_mem_multiplier", REAL, "1"),
-    accepted("ivfflat.iterative_scan", Kind::Enum(&["off", "relaxed_order"]), "off"),
-    accepted("ivfflat.max_probes", integer(1, 32_768, Unit::None), "32768"),
     accepted("jit", Kind::Bool, "off"),
     accepted("jit_above_cost", REAL, "100000"),
     accepted("jit_inline_above_cost", REAL, "500000"),

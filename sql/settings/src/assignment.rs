@@ -1,6 +1,7 @@
 //! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE and ALTER DATABASE.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::extensions;
 use alluvium_types::text::quote_identifier;
 
 use super::{Context, Definition, Kind, unrecognized, values};
@@ -44,10 +45,22 @@ pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
 pub(super) fn check_custom_name(name: &str) -> Result<()> {
     match name.split_once('.') {
         None => Err(unrecognized(name)),
-        Some((prefix, _)) if prefix.eq_ignore_ascii_case("alluvium") => {
-            let message = format!("invalid configuration parameter name \"{name}\"");
-            Err(SqlError::new(SqlState::INVALID_NAME, message).with_detail("\"alluvium\" is a reserved prefix."))
-        }
+        Some((prefix, _)) if prefix.eq_ignore_ascii_case("alluvium") => Err(reserved(name, "alluvium")),
         Some(_) => Ok(()),
     }
+}
+
+/// 42602 for an unknown name with the prefix of an extension's settings, if the database `has` that extension.
+pub fn check_extension_prefix(name: &str, has: impl FnOnce(&str) -> Result<bool>) -> Result<()> {
+    let Some((prefix, _)) = name.split_once('.') else { return Ok(()) };
+    let owner = extensions::settings().find(|(setting, _)| setting.name.split('.').next() == Some(prefix));
+    match owner {
+        Some((_, extension)) if Definition::find(name).is_none() && has(extension.name)? => Err(reserved(name, prefix)),
+        _ => Ok(()),
+    }
+}
+
+fn reserved(name: &str, prefix: &str) -> SqlError {
+    let message = format!("invalid configuration parameter name \"{name}\"");
+    SqlError::new(SqlState::INVALID_NAME, message).with_detail(format!("\"{prefix}\" is a reserved prefix."))
 }

@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use alluvium_types::functions::extensions::{self, SettingDefinition, SettingValues};
 use hashbrown::HashMap;
 
-use super::accepted::ACCEPTED;
+use super::accepted::{ACCEPTED, accepted};
 use super::limited::LIMITED;
 use super::server::SERVER;
 use super::setting::{Context, Definition, Effect, Kind, LOG_LEVELS, Unit, integer, of_server, reported, superuser};
@@ -30,36 +31,33 @@ const ISOLATION: Kind = Kind::Enum(&["read committed", "repeatable read", "seria
 pub const SERVER_VERSION: &str = "15.8";
 
 /// All settings, sorted by name (compared without case).
-pub const DEFINITIONS: &[Definition] = &merged::<{ EFFECTIVE.len() + ACCEPTED.len() }>(EFFECTIVE, ACCEPTED);
-const EFFECTIVE: &[Definition] = &merged::<{ COMPLETE.len() + LIMITED.len() }>(COMPLETE, LIMITED);
-const COMPLETE: &[Definition] = &merged::<{ OWN.len() + SERVER.len() }>(OWN, SERVER);
-
-/// Two sorted lists as one.
-const fn merged<const TOTAL: usize>(left: &[Definition], right: &[Definition]) -> [Definition; TOTAL] {
-    let (mut all, mut from_left, mut from_right) = ([left[0]; TOTAL], 0, 0);
-    while from_left + from_right < TOTAL {
-        let take_left = from_right == right.len()
-            || from_left < left.len() && is_before(left[from_left].name, right[from_right].name);
-        all[from_left + from_right] = if take_left { left[from_left] } else { right[from_right] };
-        if take_left {
-            from_left += 1;
-        } else {
-            from_right += 1;
-        }
-    }
+pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    let mut all = [OWN, SERVER, LIMITED, ACCEPTED].concat();
+    all.extend(extensions::settings().map(|(setting, _)| of_extension(setting)));
+    all.sort_by_cached_key(|definition| definition.name.to_ascii_lowercase());
     all
+});
+
+fn of_extension(setting: &SettingDefinition) -> Definition {
+    let kind = match setting.values {
+        SettingValues::Integer(min, max) => integer(min, max, Unit::None),
+        SettingValues::Real(..) => Kind::Real,
+        SettingValues::Words(words) => Kind::Enum(words),
+    };
+    match setting.effect {
+        Some(description) => user(setting.name, kind, setting.default, description),
+        None => accepted(setting.name, kind, setting.default),
+    }
 }
 
-const fn is_before(left: &str, right: &str) -> bool {
-    let (left, right, mut at) = (left.as_bytes(), right.as_bytes(), 0);
-    while at < left.len() && at < right.len() {
-        let (one, other) = (left[at].to_ascii_lowercase(), right[at].to_ascii_lowercase());
-        if one != other {
-            return one < other;
-        }
-        at += 1;
-    }
-    left.len() < right.len()
+/// The definition of a setting in its extension.
+pub(super) fn in_extension(name: &str) -> Option<&'static SettingDefinition> {
+    extensions::settings().map(|(setting, _)| setting).find(|setting| setting.name == name)
+}
+
+/// Whether sessions that differ in a setting need plans of their own.
+pub(super) fn changes_plans(name: &str) -> bool {
+    in_extension(name).map_or_else(|| !UNREAD_BY_PLANNING.contains(&name), |setting| setting.changes_plans)
 }
 
 /// The name of the setting by which a session reads the past.
@@ -180,12 +178,6 @@ const OWN: &[Definition] = &[
         "1",
         "Digits of floating-point output; above 0, the shortest that reads back exactly.",
     ),
-    user(
-        "hnsw.ef_search",
-        integer(1, 1_000, Unit::None),
-        "40",
-        "Least number of cells that a search of an `hnsw` index probes.",
-    ),
     timeout(
         "idle_in_transaction_session_timeout",
         "Maximum idle time within a transaction before the session is terminated. 0 disables the timeout.",
@@ -198,12 +190,6 @@ const OWN: &[Definition] = &[
     reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
     reported(internal("is_superuser", "off", "Whether the session's role is a superuser.")),
-    user(
-        "ivfflat.probes",
-        integer(1, 32_768, Unit::None),
-        "1",
-        "Divided by the option `lists`, the least share of the cells that a search of an `ivfflat` index probes.",
-    ),
     internal("lc_collate", "C", "Locale by which the database orders text."),
     internal("lc_ctype", "C.UTF-8", "Character classes of text."),
     timeout("lock_timeout", "Maximum time to wait for a lock (55P03). 0 disables the timeout."),
@@ -230,14 +216,6 @@ const OWN: &[Definition] = &[
     internal("max_identifier_length", "63", "Maximum identifier length in bytes."),
     internal("max_index_keys", "32", "Maximum number of columns in an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
-    user("pg_trgm.similarity_threshold", Kind::Real, "0.3", "Similarity threshold of the operator %."),
-    user(
-        "pg_trgm.strict_word_similarity_threshold",
-        Kind::Real,
-        "0.5",
-        "Similarity threshold of the operators <<% and %>>.",
-    ),
-    user("pg_trgm.word_similarity_threshold", Kind::Real, "0.6", "Similarity threshold of the operators <% and %>."),
     user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
@@ -325,18 +303,16 @@ const OWN: &[Definition] = &[
 ];
 
 /// Settings that change no plan: sessions that differ in these only share theirs. Any other one counts.
-pub const UNREAD_BY_PLANNING: &[&str] = &[
+const UNREAD_BY_PLANNING: &[&str] = &[
     "application_name",
     "client_min_messages",
     "deadlock_timeout",
     "default_transaction_deferrable",
     "default_transaction_isolation",
     "default_transaction_read_only",
-    "hnsw.ef_search",
     "idle_in_transaction_session_timeout",
     "idle_session_timeout",
     "is_superuser",
-    "ivfflat.probes",
     "lock_timeout",
     "log_duration",
     "log_min_duration_statement",

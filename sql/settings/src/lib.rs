@@ -448,7 +448,7 @@ impl Settings {
     pub fn read_by_planning(&self) -> String {
         let changed = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
             ***text != *definition.default
-                && !definitions::UNREAD_BY_PLANNING.contains(&definition.name)
+                && definitions::changes_plans(definition.name)
                 && definition.effect == Effect::Full
         });
         changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()

@@ -6,6 +6,7 @@ use alluvium_base::store::IsolationLevel;
 use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use alluvium_types::functions::DateOrder;
+use alluvium_types::functions::extensions::SettingValues;
 use alluvium_types::text::encoding::Encoding;
 
 use super::{
@@ -95,9 +96,8 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             if !number.is_finite() || number < least {
                 return Err(invalid(definition, value));
             }
-            let (min, max) = match definition.name {
-                "hnsw.scan_mem_multiplier" => (1.0, 1000.0),
-                name if name.ends_with("similarity_threshold") => (0.0, 1.0),
+            let (min, max) = match crate::definitions::in_extension(definition.name).map(|setting| setting.values) {
+                Some(SettingValues::Real(min, max)) => (min, max),
                 _ => (least, f64::MAX),
             };
             if !(min..=max).contains(&number) {

@@ -8,9 +8,10 @@ use alluvium_syntax::ast::{
 };
 use alluvium_syntax::{Print, Printer, Style, VisitorMut, Walk};
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::CaselessType;
 use alluvium_types::{DataType, text};
 
-use super::citext::Comparisons;
+use super::caseless::Comparisons;
 use super::equivalents::Equivalents;
 use super::markers::Unmark;
 use super::using::ShowUsing;
@@ -87,7 +88,9 @@ impl Deparser<'_> {
 
     fn put_equivalents(&self, tree: &mut impl Walk) -> Result<()> {
         tree.walk_mut(&mut Equivalents)?;
-        tree.walk_mut(&mut Comparisons { are_visible: self.extension_schema("citext").is_none() })
+        CaselessType::all().try_for_each(|of| {
+            tree.walk_mut(&mut Comparisons { of, are_visible: self.extension_schema(of.extension).is_none() })
+        })
     }
 
     /// A statement of the bound body of a routine; with `only_value`, the one expression of its select list.

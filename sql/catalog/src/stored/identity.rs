@@ -6,7 +6,6 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::Print;
 use alluvium_syntax::ast::{Call, Expr, ExprKind, Ident, Literal, QualifiedName, TypeName};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::extensions::{citext, extension_with_namesake};
 use alluvium_types::{DataType, Datum, EnumLabel, text};
 
 use crate::Oid;
@@ -133,11 +132,6 @@ pub fn stored_type(data_type: DataType) -> DataType {
 
 /// The schema of an extension's function that has a namesake in `pg_catalog`.
 pub const EXTENSION_SCHEMA: &str = "#extension";
-
-/// Whether `citext` has a function or an aggregate of this name.
-pub fn has_citext_variant(name: &str) -> bool {
-    extension_with_namesake(name) == Some(citext::EXTENSION.name)
-}
 
 /// The schema that marks an operator of an extension.
 pub fn extension(name: &str) -> String {

@@ -22,7 +22,7 @@
 //! [`Definition::query`] and [`Definition::expression`] put the current names back, which gives a tree that binds in only one
 //! way. [`Deparser`] does the same for display. The dependencies are read off the identities and stored beside the text.
 
-mod citext;
+mod caseless;
 mod condition;
 mod deparse;
 mod equivalents;

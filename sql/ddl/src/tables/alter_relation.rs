@@ -34,7 +34,8 @@ pub(crate) fn rename(
     let schema = found.schema();
     work.catalog.require_schema_privilege(work.context.role, schema, Privilege::Create)?;
     work.lock_name(schema, &to)?;
-    if work.catalog.relation_in(schema, &to).is_some() {
+    let is_composite = work.catalog.custom_type_in(schema, &to).is_some_and(|found| found.composite().is_some());
+    if is_composite || work.catalog.relation_in(schema, &to).is_some() {
         return Err(duplicate_relation(&to));
     }
     if let Relation::Index(index) = &found {
@@ -42,8 +43,14 @@ pub(crate) fn rename(
         rename_index(&mut table, index.name(), &to);
         return work.put_table(table);
     }
-
+    if has_row_type(&found) {
+        work.require_new_type_name(schema, &to)?;
+    }
     put_relation(work, found, |_, _, name| name.clone_from(&to))
+}
+
+fn has_row_type(relation: &Relation) -> bool {
+    matches!(relation, Relation::Table(_) | Relation::View(_))
 }
 
 /// OWNER TO. Owned sequences go along.
@@ -94,6 +101,10 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, sc
             let message = format!("relation \"{name}\" already exists in schema \"{schema}\"");
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }
+    }
+    if has_row_type(&found) && work.require_new_type_name(to, found.name()).is_err() {
+        let message = format!("type \"{}\" already exists in schema \"{schema}\"", found.name());
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
     for relation in owned.into_iter().chain([found]) {
         put_relation(work, relation, |current, _, _| *current = to)?;

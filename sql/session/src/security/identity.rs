@@ -58,6 +58,11 @@ impl SessionContext {
         if definition.is_some_and(|found| found.context == SettingContext::Superuser) {
             assignment::require_privilege(name, self.catalog()?.is_superuser(self.role()))?;
         }
+        if definition.is_none() {
+            assignment::check_extension_prefix(name, |extension| {
+                Ok(self.catalog()?.extension_schema(extension).is_some())
+            })?;
+        }
         match value {
             None => self.settings.lock().reset(name, scope),
             Some(value) if names_role => {

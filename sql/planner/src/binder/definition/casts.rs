@@ -8,6 +8,7 @@ use alluvium_syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm}
 use alluvium_syntax::{Visitor, Walk};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::FunctionKind;
+use alluvium_types::functions::extensions::CaselessType;
 use alluvium_types::{BaseType, DataType};
 
 use super::number;
@@ -183,9 +184,11 @@ impl Binder<'_> {
                 };
                 if let ExprKind::Row { fields, .. } = &left.kind {
                     // The cast tells a field that is compared as text from one that is compared without regard to case.
-                    let is_citext = |(field, _): &(&Expr, DataType)| self.type_of(field) == Some(DataType::CITEXT);
+                    let is_caseless = |(field, _): &(&Expr, DataType)| {
+                        CaselessType::all().any(|of| self.type_of(field) == Some(DataType::new(of.base)))
+                    };
                     let types = operators.iter().map(|operator| operator.args().first().copied()).collect();
-                    return Some(paired(fields, types).into_iter().filter(is_citext).collect());
+                    return Some(paired(fields, types).into_iter().filter(is_caseless).collect());
                 }
                 let [operator] = operators.as_slice() else { return None };
                 Some(paired([&**left], parameters(operator.args(), operator.args())))

@@ -9,6 +9,7 @@ use alluvium_syntax::ast::{
 };
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::EXTENSIONS;
+use alluvium_types::functions::extensions::{CaselessType, extension_with_namesake};
 use alluvium_types::{BaseType, DataType, text};
 
 use super::recorder::{Recorder, Star, unstorable, written_name};
@@ -16,8 +17,6 @@ use super::{entry_number, number};
 use crate::PlanContext;
 use crate::binder::queries::output_names::output_name;
 use crate::binder::{built_in_type, data_type_of};
-
-const CITEXT: &str = "citext";
 
 /// Whether the meaning of a type's text depends on the time zone, a style setting or the clock.
 fn is_time(data_type: DataType) -> bool {
@@ -121,7 +120,7 @@ impl Rewrite<'_> {
             *expr = constant;
             return Ok(());
         }
-        self.mark_citext(expr);
+        CaselessType::all().for_each(|of| self.mark_caseless(of, expr));
         match &mut expr.kind {
             ExprKind::Indirection { steps, .. } => {
                 for step in steps {
@@ -153,66 +152,74 @@ impl Rewrite<'_> {
         Ok(())
     }
 
-    /// Whether an operand in stored form is of type `citext`.
-    fn is_citext(&self, operand: &Expr) -> bool {
+    /// Whether an operand in stored form is of a type.
+    fn is_of_type(&self, of: CaselessType, operand: &Expr) -> bool {
         match markers::cast_type(operand) {
-            Some(to) => to.name.name == CITEXT && to.array_bounds.is_empty() && identity::type_of(&to.name).is_none(),
-            None => number(operand.pos).and_then(|number| self.recorder.types.get(&number)) == Some(&DataType::CITEXT),
+            Some(to) => {
+                to.name.name == of.name() && to.array_bounds.is_empty() && identity::type_of(&to.name).is_none()
+            }
+            None => {
+                number(operand.pos).and_then(|number| self.recorder.types.get(&number)) == Some(&DataType::new(of.base))
+            }
         }
     }
 
-    /// Marks the functions and implied operators of `citext`. Shown without their schema, they could be read as those of `text`.
-    fn mark_citext(&self, expr: &mut Expr) {
+    /// Marks the functions and implied operators of a caseless type. Shown without their schema, they could be read as those of `text`.
+    fn mark_caseless(&self, of: CaselessType, expr: &mut Expr) {
         let mark = |item: &mut Expr| {
-            if markers::cast_type(item).is_none() && self.is_citext(item) {
-                markers::extension_operand(item, CITEXT);
+            if markers::cast_type(item).is_none() && self.is_of_type(of, item) {
+                markers::extension_operand(item, of.name());
             }
         };
         match &mut expr.kind {
             ExprKind::Call(call)
                 if call.name.0.schema() == Some("pg_catalog")
-                    && identity::has_citext_variant(&call.name.0.name)
-                    && call.args.iter().take(2).all(|arg| self.is_citext(&arg.value)) =>
+                    && extension_with_namesake(&call.name.0.name) == Some(of.extension)
+                    && call.args.iter().take(2).all(|arg| self.is_of_type(of, &arg.value)) =>
             {
                 call.name.0.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
             }
-            ExprKind::Like { operand, pattern, .. } if self.is_citext(operand) => {
-                markers::extension_operand(pattern, CITEXT);
+            ExprKind::Like { operand, pattern, .. } if self.is_of_type(of, operand) => {
+                markers::extension_operand(pattern, of.name());
             }
-            ExprKind::InList { operand, list, .. } if self.is_citext(operand) => list.iter_mut().for_each(mark),
-            ExprKind::Between { operand, low, high, .. } if self.is_citext(operand) => {
+            ExprKind::InList { operand, list, .. } if self.is_of_type(of, operand) => list.iter_mut().for_each(mark),
+            ExprKind::Between { operand, low, high, .. } if self.is_of_type(of, operand) => {
                 mark(low);
                 mark(high);
             }
-            ExprKind::InQuery { operand, .. } if self.is_citext(operand) => markers::extension_operand(operand, CITEXT),
+            ExprKind::InQuery { operand, .. } if self.is_of_type(of, operand) => {
+                markers::extension_operand(operand, of.name())
+            }
             ExprKind::InQuery { operand: left, .. } | ExprKind::QuantifiedQuery { left, .. } => {
                 if let ExprKind::Row { fields, .. } = &mut left.kind {
-                    let fields = fields.iter_mut().filter(|field| self.is_citext(field));
-                    fields.for_each(|field| markers::extension_operand(field, CITEXT));
+                    let fields = fields.iter_mut().filter(|field| self.is_of_type(of, field));
+                    fields.for_each(|field| markers::extension_operand(field, of.name()));
                 }
             }
             ExprKind::Binary { left, right, .. } if matches!(left.kind, ExprKind::Row { .. }) => {
-                self.mark_compared(left, &mut [&mut **right]);
+                self.mark_compared(of, left, &mut [&mut **right]);
             }
             ExprKind::Special { form: SpecialForm::NullIf, args } => {
                 if let [left, right] = args.as_mut_slice() {
-                    self.mark_compared(left, &mut [right]);
+                    self.mark_compared(of, left, &mut [right]);
                 }
             }
-            ExprKind::Distinct { left, right, .. } => self.mark_compared(left, &mut [&mut **right]),
+            ExprKind::Distinct { left, right, .. } => self.mark_compared(of, left, &mut [&mut **right]),
             ExprKind::InList { operand, list, .. } => {
-                self.mark_compared(operand, &mut list.iter_mut().collect::<Vec<_>>())
+                self.mark_compared(of, operand, &mut list.iter_mut().collect::<Vec<_>>())
             }
-            ExprKind::Between { operand, low, high, .. } => self.mark_compared(operand, &mut [&mut **low, &mut **high]),
+            ExprKind::Between { operand, low, high, .. } => {
+                self.mark_compared(of, operand, &mut [&mut **low, &mut **high])
+            }
             ExprKind::Case { operand: Some(operand), branches, .. } => {
-                self.mark_compared(operand, &mut branches.iter_mut().map(|(value, _)| value).collect::<Vec<_>>());
+                self.mark_compared(of, operand, &mut branches.iter_mut().map(|(value, _)| value).collect::<Vec<_>>());
             }
             _ => {}
         }
     }
 
-    /// Marks an operand and those that it is compared with, if all are of type `citext`. Rows are compared field by field.
-    fn mark_compared(&self, operand: &mut Expr, others: &mut [&mut Expr]) {
+    /// Marks an operand and those that it is compared with, if all are of the type. Rows are compared field by field.
+    fn mark_compared(&self, of: CaselessType, operand: &mut Expr, others: &mut [&mut Expr]) {
         if let ExprKind::Row { fields, .. } = &mut operand.kind {
             for (at, field) in fields.iter_mut().enumerate() {
                 let beside = others.iter_mut().map(|other| match &mut other.kind {
@@ -220,12 +227,12 @@ impl Rewrite<'_> {
                     _ => None,
                 });
                 if let Some(mut beside) = beside.collect::<Option<Vec<_>>>() {
-                    self.mark_compared(field, &mut beside);
+                    self.mark_compared(of, field, &mut beside);
                 }
             }
-        } else if self.is_citext(operand) && others.iter().all(|other| self.is_citext(other)) {
-            markers::extension_operand(operand, CITEXT);
-            others.iter_mut().for_each(|other| markers::extension_operand(other, CITEXT));
+        } else if self.is_of_type(of, operand) && others.iter().all(|other| self.is_of_type(of, other)) {
+            markers::extension_operand(operand, of.name());
+            others.iter_mut().for_each(|other| markers::extension_operand(other, of.name()));
         }
     }
 

@@ -44,10 +44,6 @@ impl Binder<'_> {
             let converted = self.apply_cast(cast, scalar, to, context)?;
             return self.convert(converted, to, context);
         }
-        // The only built-in cast from an array to another type than text.
-        if context == Context::Explicit && from.same_type(DataType::TEXT.to_array()) && to.same_type(DataType::HSTORE) {
-            return self.named("hstore", vec![scalar]).map(Some);
-        }
         if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
             return self.convert(relabel(scalar, from.beneath()), to, context);
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Expr, Ident, Pos, Step};
 use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::extensions::{MapType, map_type};
 use alluvium_types::{BaseType, DataType, Datum, RowType};
 
 use crate::binder::calls::overloads::Operator;
@@ -217,8 +218,8 @@ impl Binder<'_> {
             return self.members(value, chain, scope);
         }
         let data_type = value.data_type();
-        if data_type.same_type(DataType::HSTORE) {
-            let key = self.hstore_key(chain, scope)?;
+        if let Some(map) = map_type(data_type) {
+            let key = self.map_key(map, chain, scope)?;
             return self.operator(Operator::builtin("->"), value, key);
         }
         if let ([Step::Index(index)], true) = (chain, data_type.same_type(DataType::NAME)) {
@@ -250,13 +251,14 @@ impl Binder<'_> {
         self.operator(Operator::builtin("#>"), document, path)
     }
 
-    /// The subscript of an hstore.
-    pub(crate) fn hstore_key(&mut self, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
+    /// The subscript of a map.
+    pub(crate) fn map_key(&mut self, map: MapType, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
+        let name = map.base.info().name;
         let [Step::Index(index)] = chain else {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{name} allows only one subscript")));
         };
         let key = self.expr(index, scope)?;
-        let mismatch = || SqlError::new(SqlState::DATATYPE_MISMATCH, "hstore subscript must have type text");
+        let mismatch = || SqlError::new(SqlState::DATATYPE_MISMATCH, format!("{name} subscript must have type text"));
         self.try_coerce(key, DataType::TEXT, Context::Assignment)?.ok_or_else(|| self.place(mismatch(), index.start()))
     }
 

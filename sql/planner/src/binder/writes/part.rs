@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Pos, Step};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::containers::assign;
+use alluvium_types::functions::extensions::map_type;
 use alluvium_types::functions::field_assignment;
 use alluvium_types::{DataType, Datum};
 
@@ -88,11 +89,17 @@ impl Binder<'_> {
             ([], _) => return Err(misplaced_star()),
             split => split,
         };
-        if data_type.same_type(DataType::HSTORE) && rest.is_empty() {
+        if let Some(map) = map_type(data_type)
+            && rest.is_empty()
+        {
             let part =
                 self.part_value(value, DataType::TEXT, &format!("subscripted assignment to \"{name}\" requires"))?;
-            let args = vec![current, self.hstore_key(chain, scope)?, part];
-            return Ok(Scalar::Call { function: assign::key_assignment(), args, data_type });
+            let args = vec![current, self.map_key(map, chain, scope)?, part];
+            return Ok(Scalar::Call {
+                function: alluvium_types::functions::FunctionRef::builtin(map.assignment),
+                args,
+                data_type,
+            });
         }
         let is_document = data_type.same_type(DataType::JSONB);
         if !is_document && data_type.subscripted().is_none() {

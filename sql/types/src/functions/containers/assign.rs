@@ -41,11 +41,6 @@ pub fn member_assignment() -> FunctionRef {
     FunctionRef::builtin(&MEMBER)
 }
 
-/// The internal function for assigning to a key of an hstore. Its arguments are the hstore, the key and the value.
-pub fn key_assignment() -> FunctionRef {
-    FunctionRef::builtin(&crate::functions::extensions::hstore::ASSIGN_KEY)
-}
-
 fn wrong_subscripts() -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts")
 }

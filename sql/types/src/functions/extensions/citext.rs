@@ -19,6 +19,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     functions: &[FUNCTIONS],
     table_functions: TABLE_FUNCTIONS,
     operator_classes: &[ClassDefinition::new("btree", "citext_pattern_ops", C, ClassEntries::Ordered).optional()],
+    caseless_type: Some(BaseType::Citext),
+    collated_functions: &["citext_cmp", "citext_larger", "citext_smaller"],
     oids: Oids {
         functions: "
             citext_cmp 9750(citext,citext)

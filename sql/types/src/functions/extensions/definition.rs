@@ -36,10 +36,63 @@ pub struct AvailableExtension {
     pub access_methods: &'static [(&'static str, u32)],
     /// Its operator classes.
     pub operator_classes: &'static [ClassDefinition],
+    /// Its settings. They exist in every database, and their prefixes are reserved in those that have the extension.
+    pub settings: &'static [SettingDefinition],
+    /// Its type whose subscript is a key, if it has one.
+    pub map_type: Option<MapType>,
+    /// Its type that has the operators of `text`, applied to lower case, if it has one.
+    pub caseless_type: Option<BaseType>,
+    /// The names of its functions that order their arguments by a collation.
+    pub collated_functions: &'static [&'static str],
     /// The OIDs of its functions and operators.
     pub oids: Oids,
     /// The part of CREATE EXTENSION that stores objects in the catalog.
     pub script: Option<Script>,
+}
+
+/// A setting of an extension, which any session may change.
+#[derive(Clone, Copy, Debug)]
+pub struct SettingDefinition {
+    /// A prefix, a dot and a word.
+    pub name: &'static str,
+    /// The values that it takes.
+    pub values: SettingValues,
+    /// Its value at connection.
+    pub default: &'static str,
+    /// Its effect, in one sentence. `None` for a hint without effect.
+    pub effect: Option<&'static str>,
+    /// Whether sessions that differ in it need plans of their own.
+    pub changes_plans: bool,
+}
+
+/// The values of a [`SettingDefinition`]. Ranges include both ends.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub enum SettingValues {
+    Integer(i64, i64),
+    Real(f64, f64),
+    Words(&'static [&'static str]),
+}
+
+impl SettingDefinition {
+    /// A setting that is checked and shown, and has no effect.
+    pub const fn hint(name: &'static str, values: SettingValues, default: &'static str) -> Self {
+        Self { name, values, default, effect: None, changes_plans: false }
+    }
+
+    /// A setting that is read when a statement runs.
+    pub const fn new(name: &'static str, values: SettingValues, default: &'static str, effect: &'static str) -> Self {
+        Self { effect: Some(effect), ..Self::hint(name, values, default) }
+    }
+}
+
+/// A type that maps texts to texts. `value[key]` is read by its operator `->`.
+#[derive(Clone, Copy)]
+pub struct MapType {
+    /// The type.
+    pub base: BaseType,
+    /// `value[key] := text`, with these three arguments.
+    pub assignment: &'static ScalarFunction,
 }
 
 /// The databases that have the objects of an extension.
@@ -147,6 +200,10 @@ impl AvailableExtension {
             aliases: &[],
             access_methods: &[],
             operator_classes: &[],
+            settings: &[],
+            map_type: None,
+            caseless_type: None,
+            collated_functions: &[],
             oids: Oids::NONE,
             script: None,
         }

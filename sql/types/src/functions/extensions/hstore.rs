@@ -6,7 +6,9 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 
-use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
+use super::{AvailableExtension, ClassDefinition, ClassEntries, MapType, Oids};
+use crate::cast::CastContext;
+use crate::extension::Cast;
 use crate::functions::documents::json_member::model_row;
 use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
@@ -26,6 +28,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
         ClassDefinition::new("gin", "gin_hstore_ops", T::HSTORE, ClassEntries::Keys),
         ClassDefinition::new("gist", "gist_hstore_ops", T::HSTORE, ClassEntries::Keys),
     ],
+    array_casts: &[Cast { from: TEXTS, to: T::HSTORE, context: CastContext::Explicit, convert: of_pairs }],
+    map_type: Some(MapType { base: BaseType::Hstore, assignment: &ASSIGN_KEY }),
     oids: Oids {
         functions: "
             akeys 9500(hstore)
@@ -76,16 +80,15 @@ fn keys(datum: &Datum) -> Result<hashbrown::HashSet<&str>> {
 }
 
 /// `h[key] := value`. A NULL hstore counts as empty.
-pub(crate) static ASSIGN_KEY: ScalarFunction =
-    scalar("hstore_assign", &[T::HSTORE, T::TEXT, T::TEXT], T::HSTORE, |_, args| {
-        if args[1].is_null() {
-            let message = "hstore subscript in assignment must not be null";
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-        }
-        let pair = with_key(&args[1], &args[2])?;
-        if args[0].is_null() { Ok(pair) } else { joined(&args[0], &pair) }
-    })
-    .nullable();
+static ASSIGN_KEY: ScalarFunction = scalar("hstore_assign", &[T::HSTORE, T::TEXT, T::TEXT], T::HSTORE, |_, args| {
+    if args[1].is_null() {
+        let message = "hstore subscript in assignment must not be null";
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    }
+    let pair = with_key(&args[1], &args[2])?;
+    if args[0].is_null() { Ok(pair) } else { joined(&args[0], &pair) }
+})
+.nullable();
 
 fn texts(elements: impl Iterator<Item = Datum>) -> Result<Datum> {
     let elements = elements.map_polled(|element| element).collect::<Result<_>>()?;

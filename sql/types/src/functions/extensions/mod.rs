@@ -2,12 +2,12 @@
 
 mod btree_gin;
 mod btree_gist;
-pub mod citext;
+mod citext;
 pub mod cron;
 pub mod cube;
 mod definition;
 mod earthdistance;
-pub(crate) mod hstore;
+mod hstore;
 mod ltree;
 pub mod moddatetime;
 pub(crate) mod pgcrypto;
@@ -22,11 +22,14 @@ pub mod vector;
 
 use std::sync::LazyLock;
 
-pub use definition::{AvailableExtension, ClassDefinition, ClassEntries, Oids, Presence, Script};
+pub use definition::{
+    AvailableExtension, ClassDefinition, ClassEntries, MapType, Oids, Presence, Script, SettingDefinition,
+    SettingValues,
+};
 use hashbrown::HashMap;
 
 use super::framework::registry;
-use crate::BaseType;
+use crate::{BaseType, DataType};
 
 /// All of them.
 pub static EXTENSIONS: &[&AvailableExtension] = &[
@@ -60,6 +63,36 @@ pub fn extension_of_base(base: BaseType) -> Option<&'static str> {
 pub fn extension_of_type(name: &str) -> Option<&'static str> {
     let has_type = |extension: &AvailableExtension| extension.types.iter().any(|base| base.info().name == name);
     EXTENSIONS.iter().find(|extension| has_type(extension)).map(|extension| extension.name)
+}
+
+/// The settings of all extensions, each with its extension.
+pub fn settings() -> impl Iterator<Item = (&'static SettingDefinition, &'static AvailableExtension)> {
+    EXTENSIONS.iter().flat_map(|extension| extension.settings.iter().map(move |setting| (setting, *extension)))
+}
+
+/// The definition of a type whose subscript is a key.
+pub fn map_type(of: DataType) -> Option<MapType> {
+    EXTENSIONS.iter().filter_map(|extension| extension.map_type).find(|map| of.same_type(DataType::new(map.base)))
+}
+
+/// A type that compares as `text` does in lower case.
+#[derive(Clone, Copy)]
+#[allow(missing_docs)]
+pub struct CaselessType {
+    pub extension: &'static str,
+    pub base: BaseType,
+}
+
+impl CaselessType {
+    /// Those of all extensions.
+    pub fn all() -> impl Iterator<Item = Self> {
+        EXTENSIONS.iter().filter_map(|of| Some(Self { extension: of.name, base: of.caseless_type? }))
+    }
+
+    /// `pg_type.typname`
+    pub fn name(self) -> &'static str {
+        self.base.info().name
+    }
 }
 
 /// For each name of a function of an extension: that extension, and whether `pg_catalog` has functions of the name too.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 
-use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
+use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids, SettingDefinition, SettingValues};
 use crate::functions::framework::define::{float8, scalar, string};
 use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
 use crate::{Array, BaseType, DataType as T, Datum};
@@ -22,6 +22,11 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     operator_classes: &[
         ClassDefinition::new("gin", "gin_trgm_ops", T::TEXT, ClassEntries::Trigrams).optional(),
         ClassDefinition::new("gist", "gist_trgm_ops", T::TEXT, ClassEntries::Trigrams).optional(),
+    ],
+    settings: &[
+        Measure::Whole.definition("0.3", "Similarity threshold of the operator %."),
+        Measure::Word.definition("0.6", "Similarity threshold of the operators <% and %>."),
+        Measure::StrictWord.definition("0.5", "Similarity threshold of the operators <<% and %>>."),
     ],
     oids: Oids {
         functions: "
@@ -113,7 +118,12 @@ impl Measure {
         }
     }
 
-    fn setting(self) -> &'static str {
+    const fn definition(self, default: &'static str, effect: &'static str) -> SettingDefinition {
+        let threshold = SettingDefinition::new(self.setting(), SettingValues::Real(0.0, 1.0), default, effect);
+        SettingDefinition { changes_plans: true, ..threshold }
+    }
+
+    const fn setting(self) -> &'static str {
         match self {
             Self::Whole => "pg_trgm.similarity_threshold",
             Self::Word => "pg_trgm.word_similarity_threshold",

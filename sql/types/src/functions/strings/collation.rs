@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::pattern::ASCII_MARK;
 use crate::collation::{Rule, case, map_elements, plain};
+use crate::functions::extensions::EXTENSIONS;
 use crate::functions::framework::define::{scalar, string, typed, unexpected};
 use crate::functions::{
     AggregateRef, AggregateState, Builtin, Comparison, EvalContext, FunctionRef, Intrinsic, ScalarFunction,
@@ -123,7 +124,8 @@ impl<F: Builtin> FunctionRef<F> {
             Some(I::RegexMatch | I::RegexIMatch | I::NotRegexMatch | I::NotRegexIMatch) => CollationUse::Pattern,
             Some(I::Substring) if self.args().get(1) == Some(&T::TEXT) => CollationUse::Pattern,
             _ => match self.name() {
-                "array_sort" | "width_bucket" | "citext_cmp" | "citext_larger" | "citext_smaller" => {
+                "array_sort" | "width_bucket" => CollationUse::Order,
+                name if EXTENSIONS.iter().any(|extension| extension.collated_functions.contains(&name)) => {
                     CollationUse::Order
                 }
                 "array_position" | "array_positions" | "array_remove" | "array_replace" => CollationUse::Equality,

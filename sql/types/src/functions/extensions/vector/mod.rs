@@ -23,7 +23,8 @@ pub use distance::Metric;
 pub(crate) use sparse::SPARSEVEC;
 use sparse::Sparse;
 
-use super::{AvailableExtension, Oids};
+use super::SettingValues::{Integer, Real, Words};
+use super::{AvailableExtension, Oids, SettingDefinition};
 use crate::{BaseType, DataType, Datum};
 
 /// The extension `vector`.
@@ -35,6 +36,25 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     array_casts: casts::OF_ARRAYS,
     access_methods: &[("hnsw", 15_800), ("ivfflat", 15_801)],
     operator_classes: classes::CLASSES,
+    settings: &[
+        SettingDefinition::new(
+            "hnsw.ef_search",
+            Integer(1, 1_000),
+            "40",
+            "Least number of cells that a search of an `hnsw` index probes.",
+        ),
+        SettingDefinition::hint("hnsw.iterative_scan", Words(&["off", "relaxed_order", "strict_order"]), "off"),
+        SettingDefinition::hint("hnsw.max_scan_tuples", Integer(1, 2_147_483_647), "20000"),
+        SettingDefinition::hint("hnsw.scan_mem_multiplier", Real(1.0, 1000.0), "1"),
+        SettingDefinition::hint("ivfflat.iterative_scan", Words(&["off", "relaxed_order"]), "off"),
+        SettingDefinition::hint("ivfflat.max_probes", Integer(1, 32_768), "32768"),
+        SettingDefinition::new(
+            "ivfflat.probes",
+            Integer(1, 32_768),
+            "1",
+            "Divided by the option `lists`, the least share of the cells that a search of an `ivfflat` index probes.",
+        ),
+    ],
     oids: Oids {
         functions: include_str!("functions.txt"),
         operators: include_str!("operators.txt"),

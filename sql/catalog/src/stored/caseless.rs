@@ -1,7 +1,7 @@
-//! The display of `citext` comparisons whose syntax has no place for the schema of the operator.
+//! The display of comparisons of a [`CaselessType`], such as `citext`, whose syntax has no place for the schema of the operator.
 //!
 //! Where the search path lacks the extension, as in a dump, such text would be read as a comparison of `text`. Its operands are then
-//! shown in lower case, which is how the operators of `citext` are defined.
+//! shown in lower case, which is how the operators of such a type are defined.
 
 use alluvium_base::error::Result;
 use alluvium_syntax::VisitorMut;
@@ -10,19 +10,19 @@ use alluvium_syntax::ast::{
     SpecialForm, Step, Target,
 };
 use alluvium_types::DataType;
+use alluvium_types::functions::extensions::CaselessType;
 
 use super::{identity, markers};
 
-const CITEXT: &str = "citext";
-
 /// Replaces the marked operands that [`Equivalents`](super::equivalents::Equivalents) has left.
 pub(super) struct Comparisons {
+    pub of: CaselessType,
     /// Whether the search path finds the operators.
     pub are_visible: bool,
 }
 
-fn is_citext(operand: &Expr) -> bool {
-    markers::cast_type(operand).is_some_and(|to| to.name.name == CITEXT && to.array_bounds.is_empty())
+fn is_of_type(operand: &Expr, of: CaselessType) -> bool {
+    markers::cast_type(operand).is_some_and(|to| to.name.name == of.name() && to.array_bounds.is_empty())
 }
 
 fn is_marked(operand: &Expr) -> bool {
@@ -67,7 +67,7 @@ impl Comparisons {
 
     /// The operand of IN or BETWEEN has no mark of its own.
     fn show_all(&self, operand: &mut Expr, others: Vec<&mut Expr>) {
-        let is_folded = others.iter().all(|other| is_citext(other));
+        let is_folded = others.iter().all(|other| is_of_type(other, self.of));
         others.into_iter().chain([operand]).for_each(|value| self.show(value, is_folded));
     }
 }
@@ -81,7 +81,7 @@ impl VisitorMut for Comparisons {
             ExprKind::Between { operand, low, high, .. } => self.show_all(operand, vec![&mut **low, &mut **high]),
             ExprKind::InList { operand, list, .. } => self.show_all(operand, list.iter_mut().collect()),
             ExprKind::InQuery { operand, query, negated: false } if !self.are_visible && is_marked(operand) => {
-                let op = OperatorName(QualifiedName::new(Some(&identity::extension(CITEXT)), "="));
+                let op = OperatorName(QualifiedName::new(Some(&identity::extension(self.of.extension)), "="));
                 let left = Box::new(markers::plain_operand(markers::take(operand)));
                 expr.kind = ExprKind::QuantifiedQuery { left, op, all: false, query: query.clone() };
             }
