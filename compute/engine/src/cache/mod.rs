@@ -55,7 +55,7 @@ use fetch::Flights;
 use lower::LowerTiers;
 pub(crate) use pool::Frame;
 use pool::{CURRENT, FramePool, PENDING};
-pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
+pub(crate) use reader::{GuardedReader, PinnedPage, SealedPage, SnapshotReader};
 use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;

@@ -64,6 +64,29 @@ impl Deref for SealedPage {
     }
 }
 
+impl PageCache {
+    /// Shows `visit` those of some pages that are in memory, each with its position, and returns whether all are. This is for
+    /// read-ahead: it counts no read. `at` is not above the sealed boundary, and `visit` must not wait.
+    #[inline]
+    pub(crate) fn glance(
+        &self,
+        pages: impl Iterator<Item = PageNo>,
+        at: Lsn,
+        mut visit: impl FnMut(usize, &Page),
+    ) -> bool {
+        debug_assert!(at <= self.positions.sealed());
+        let (guard, mut has_all) = (reclamation::pin(), true);
+        for (position, page) in pages.enumerate() {
+            match self.find(page, at, &guard) {
+                // SAFETY: it holds `at`, so it is sealed; the reference ends before the guard does.
+                Some(frame) => visit(position, unsafe { self.pool.page(frame) }),
+                None => has_all = false,
+            }
+        }
+        has_all
+    }
+}
+
 /// Reads pages as of one LSN, not above the sealed boundary, for point lookups: no reference counts. A thread
 /// that holds guards must not wait, so a miss is an error ([`CacheError::Missing`]): start over with a
 /// [`SnapshotReader`].

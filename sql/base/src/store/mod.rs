@@ -12,6 +12,7 @@
 mod change_feed;
 mod differences;
 mod key_batch;
+mod range_batch;
 mod reservation;
 mod statement;
 
@@ -28,6 +29,7 @@ pub use self::change_feed::{
 };
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
+pub use self::range_batch::RangeBatch;
 pub use self::reservation::Reservation;
 pub use self::statement::{
     LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements,

@@ -19,9 +19,10 @@ use std::sync::Arc;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
+use super::range_batch::RangeByRange;
 use super::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,
-    RowLockMode, Transaction, WaitPolicy,
+    RangeBatch, RowLockMode, Transaction, WaitPolicy,
 };
 use crate::error::Result;
 
@@ -90,6 +91,11 @@ pub trait Statements {
         Ok(self.get(id, tree, key)?.inspect(|value| out.extend_from_slice(value)).is_some())
     }
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
+    /// `None` if the ranges must be read one by one.
+    fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>> {
+        let _ = (id, tree, ranges);
+        Ok(None)
+    }
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
     fn record_reads(&self, id: StatementId);
     fn lock_row(
@@ -293,6 +299,13 @@ impl Statement {
     #[inline]
     pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.transaction.scan(self.id, tree, range, direction)
+    }
+
+    /// The rows of each range of a batch in turn, ascending within it. Missing pages are loaded together, and all ranges may count as
+    /// read under SERIALIZABLE from the start. So this is for callers that read to the end. The cursor [peeks](Cursor::peek) only within a range.
+    pub fn scan_ranges(&self, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Box<dyn Cursor>> {
+        let own = self.transaction.scan_ranges(self.id, tree, ranges)?;
+        Ok(own.unwrap_or_else(|| Box::new(RangeByRange::new(self.clone(), tree, Arc::clone(ranges)))))
     }
 
     /// Records for SERIALIZABLE that the statement reads a tree's rows from a copy, such as its columns. All rows count as read.

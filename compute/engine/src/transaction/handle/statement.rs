@@ -1,11 +1,13 @@
 //! Statements of an [`EngineTransaction`]: their beginning and end, reads and writes.
 
+use std::ops::Bound::Included;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, PageProblem, PeekVisitor,
-    RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
+    RangeBatch, RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
@@ -14,9 +16,9 @@ use bytes::Bytes;
 use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
-use crate::serializable::{RecordingCursor, Span};
+use crate::serializable::{RecordingCursor, Span, Target};
 use crate::transaction::check::check_pages;
-use crate::transaction::cursor::{self, MergeCursor};
+use crate::transaction::cursor::{self, MergeCursor, RangesCursor};
 use crate::transaction::hinted_read::get_near;
 use crate::transaction::own_trees::TreesMark;
 use crate::transaction::read;
@@ -291,6 +293,31 @@ impl Statements for EngineTransaction {
                 Box::new(RecordingCursor::new(participant.clone(), (tree, at), range, direction, open))
             }
         })
+    }
+
+    fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>> {
+        self.settle()?;
+        let (at, overlay, recorder) = {
+            let state = self.shared.state.lock();
+            let recorder = self.recorder(&state, id, tree);
+            (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), recorder)
+        };
+        let Some(at) = at.filter(|_| !tree.is_temporary()) else { return Ok(None) };
+        if let Some(writes) = overlay
+            && let Some(least) = ranges.iter().map(|(first, _)| first).min()
+            && let Some(greatest) = ranges.iter().map(|(first, last)| last.unwrap_or(first)).max()
+            && writes.cursor(Included(least), Included(greatest), true)?.peek().is_some()
+        {
+            return Ok(None);
+        }
+        if let Some((participant, at)) = recorder {
+            for (first, last) in ranges.iter() {
+                let end = last.map(|last| [last, &[0]].concat());
+                let span = end.as_deref().map_or(Span::Key(first), |end| Span::Range(first, Some(end)));
+                participant.read(Target::Rows(tree), span, at)?;
+            }
+        }
+        Ok(Some(Box::new(RangesCursor::new(&self.engine.cache, tree, at, Arc::clone(ranges)))))
     }
 
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {

@@ -10,6 +10,7 @@ mod interrupts;
 mod large;
 mod lone_commits;
 mod model;
+mod range_batches;
 mod record;
 mod retired_trees;
 mod round_trips;

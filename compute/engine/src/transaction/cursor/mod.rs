@@ -1,5 +1,7 @@
 //! A cursor over a tree at a snapshot, merged with the transaction's own writes.
 
+mod ranges;
+
 use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
 use alluvium_storage::{Lsn, TreeId, btree};
 use bytes::Bytes;
 
+pub(super) use self::ranges::RangesCursor;
 use super::read::existing;
 use super::writes::{Write, WritesCursor};
 use crate::cache::{CacheError, PageCache, SnapshotReader};

@@ -1,0 +1,279 @@
+//! [`RangesCursor`]: the committed rows of many keys and short ranges, with one descent for all of them.
+//!
+//! Each level of the tree has a queue of the pages that are still to be read. An empty queue is filled from the one above, with about
+//! a batch of pages. So ascending ranges read each page once, the missing pages of a level take one round trip, and the misses of
+//! the CPU's caches overlap as well. Only the current leaf is pinned, and its values are not copied.
+
+use std::collections::VecDeque;
+use std::ops::Bound::{Excluded, Included};
+use std::ops::Range;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor, RangeBatch};
+use alluvium_storage::btree::{self, Depth, PageReader, TreeError};
+use alluvium_storage::page::prefetch::prefetch;
+use alluvium_storage::page::{EntryValue, Page};
+use alluvium_storage::{Lsn, PageNo, TreeId};
+use bytes::Bytes;
+
+use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
+use crate::transaction::read::existing;
+
+/// The leaves whose entries are prefetched together.
+const LEAVES_AHEAD: usize = 8;
+/// The bytes that are prefetched of a page, and of each value. The reader of a single key may need no more.
+const HEAD_BYTES: usize = 128;
+
+/// A page, and the positions of the ranges that may have keys below it.
+struct Visit {
+    page: PageNo,
+    ranges: Range<usize>,
+}
+
+/// The queue of one level. It holds at most a batch and the children of one page.
+#[derive(Default)]
+struct Level {
+    visits: VecDeque<Visit>,
+    /// The number of those, from the first on, whose pages have been loaded.
+    loaded: usize,
+}
+
+/// See the module.
+pub(in crate::transaction) struct RangesCursor {
+    cache: Arc<PageCache>,
+    reader: SnapshotReader,
+    tree: TreeId,
+    at: Lsn,
+    ranges: Arc<RangeBatch>,
+    is_started: bool,
+    /// The levels below the root, from the leaves up.
+    levels: Vec<Level>,
+    /// The number of queued leaves whose entries have been prefetched.
+    prefetched: usize,
+    leaf: Option<SealedPage>,
+    /// The ranges of the leaf after the current one.
+    later_ranges: Range<usize>,
+    /// The slots of the current range after the current one.
+    later_slots: Range<usize>,
+    /// The ranges before this position need no further row.
+    first_open: usize,
+    slot: usize,
+    key: Vec<u8>,
+    /// The value, if it is in overflow pages.
+    assembled: Option<Vec<u8>>,
+}
+
+impl RangesCursor {
+    pub(in crate::transaction) fn new(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, ranges: Arc<RangeBatch>) -> Self {
+        Self {
+            cache: cache.clone(),
+            reader: SnapshotReader::new(cache.clone(), at),
+            tree,
+            at,
+            is_started: ranges.is_empty(),
+            ranges,
+            levels: Vec::new(),
+            prefetched: 0,
+            leaf: None,
+            later_ranges: 0..0,
+            later_slots: 0..0,
+            first_open: 0,
+            slot: 0,
+            key: Vec::new(),
+            assembled: None,
+        }
+    }
+
+    /// A page of the tree. `level` is `None` for the root.
+    fn read(&self, number: PageNo, level: Option<usize>) -> Result<SealedPage, CacheError> {
+        let page = self.reader.page_owned(number)?;
+        let is_sound = page.is_slotted() && page.tree() == self.tree && (page.is_leaf() || page.slot_count() > 0);
+        if is_sound && level.is_none_or(|level| level == usize::from(page.level())) {
+            return Ok(page);
+        }
+        Err(TreeError::Damaged { tree: self.tree, page: number, reason: "page does not match its place" }.into())
+    }
+
+    fn start(&mut self) -> Result<(), CacheError> {
+        let (root, all) = (self.read(self.tree.0, None)?, 0..self.ranges.len());
+        self.levels.resize_with(root.level().into(), Level::default);
+        match self.levels.last_mut() {
+            Some(children) => queue_children(&root, &self.ranges, all, &mut children.visits),
+            None => (self.leaf, self.later_ranges) = (Some(root), all),
+        }
+        Ok(())
+    }
+
+    /// Whether a level has another page. It is then at the front of its queue, and has been loaded.
+    fn fill(&mut self, level: usize) -> Result<bool, CacheError> {
+        let Some(Level { visits, loaded }) = self.levels.get(level) else { return Ok(false) };
+        if *loaded > 0 {
+            return Ok(true);
+        }
+        let (batch, is_empty) = (self.cache.batch_pages(), visits.is_empty());
+        while is_empty && self.levels[level].visits.len() < batch && self.fill(level + 1)? {
+            let Visit { page, ranges } = self.pop(level + 1);
+            let parent = self.read(page, Some(level + 1))?;
+            queue_children(&parent, &self.ranges, ranges, &mut self.levels[level].visits);
+        }
+        let Level { visits, loaded } = &mut self.levels[level];
+        let pages = || visits.iter().take(batch).map(|visit| visit.page);
+        if !self.cache.glance(pages(), self.at, |_, page| prefetch(&page.bytes()[..HEAD_BYTES])) {
+            self.reader.load(&pages().collect::<Vec<_>>())?;
+        }
+        *loaded = visits.len().min(batch);
+        Ok(*loaded > 0)
+    }
+
+    fn pop(&mut self, level: usize) -> Visit {
+        self.levels[level].loaded -= 1;
+        self.levels[level].visits.pop_front().expect("the level has been filled")
+    }
+
+    /// Goes on to the next leaf, if there is one.
+    fn next_leaf(&mut self) -> Result<bool, CacheError> {
+        self.leaf = None;
+        while self.fill(0)? {
+            if self.prefetched == 0 {
+                self.prefetched = self.levels[0].loaded.min(LEAVES_AHEAD);
+                self.peek_leaves(self.prefetched, |leaf, slots| {
+                    let (count, bytes) =
+                        if self.ranges.only_firsts { (1, usize::MAX) } else { (usize::MAX, HEAD_BYTES) };
+                    for (value, _) in slots.take(count).map(|slot| leaf.raw_value(slot)) {
+                        prefetch(&value[..value.len().min(bytes)]);
+                    }
+                });
+            }
+            self.prefetched -= 1;
+            let Visit { page, ranges } = self.pop(0);
+            self.later_ranges = ranges.start.max(self.first_open)..ranges.end;
+            if !self.later_ranges.is_empty() {
+                self.leaf = Some(self.read(page, Some(0))?);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Visits the slots of each range in the next leaves, as far as they are in memory.
+    fn peek_leaves(&self, count: usize, mut visit: impl FnMut(&Page, Range<usize>)) {
+        let Some(Level { visits, .. }) = self.levels.first() else { return };
+        self.cache.glance(visits.iter().take(count).map(|visit| visit.page), self.at, |at, page| {
+            for range in visits[at].ranges.clone().filter(|_| page.is_leaf()).map(|range| self.ranges.get(range)) {
+                visit(page, slots_of(page, range));
+            }
+        });
+    }
+
+    /// Loads the overflow pages of the current value together with those of the next ones.
+    #[cold]
+    fn load_values(&self, leaf: &Page) -> Result<(), CacheError> {
+        let (mut keys, batch) = (vec![self.key.clone()], self.cache.batch_pages());
+        let mut add = |leaf: &Page, slots: Range<usize>| {
+            for slot in slots.filter(|slot| leaf.raw_value(*slot).1).take(batch.saturating_sub(keys.len())) {
+                let mut key = Vec::new();
+                leaf.read_key(slot, &mut key);
+                keys.push(key);
+            }
+        };
+        add(leaf, self.later_slots.clone());
+        self.later_ranges.clone().for_each(|range| add(leaf, slots_of(leaf, self.ranges.get(range))));
+        self.peek_leaves(self.levels.first().map_or(0, |leaves| leaves.loaded), add);
+        keys.sort_unstable();
+        self.cache.load_paths(&[(self.tree, keys.iter().map(Vec::as_slice).collect())], self.at, Depth::Values)
+    }
+
+    /// Prefetches the whole value that follows a row of a range, so that it arrives while that row is used.
+    fn prefetch_next(&self, leaf: &Page) {
+        let first = |leaf: &Page, mut slots: Range<usize>| {
+            if let Some(slot) = slots.next() {
+                prefetch(leaf.raw_value(slot).0);
+            }
+        };
+        match (self.later_slots.is_empty(), self.later_ranges.clone().next()) {
+            (false, _) => first(leaf, self.later_slots.clone()),
+            (true, Some(range)) => first(leaf, slots_of(leaf, self.ranges.get(range))),
+            (true, None) => self.peek_leaves(1, first),
+        }
+    }
+
+    fn step(&mut self) -> Result<bool, CacheError> {
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.start()?;
+        }
+        while self.later_slots.is_empty() {
+            if let Some((leaf, range)) = self.leaf.as_ref().zip(self.later_ranges.next()) {
+                self.later_slots = slots_of(leaf, self.ranges.get(range));
+            } else if !self.next_leaf()? {
+                return Ok(false);
+            }
+        }
+        let leaf = self.leaf.as_ref().expect("slots belong to a leaf");
+        (self.slot, self.assembled) = (self.later_slots.start, None);
+        self.later_slots.start += 1;
+        leaf.read_key(self.slot, &mut self.key);
+        if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
+            if !self.cache.glance(std::iter::once(reference.first), self.at, |_, _| {}) {
+                self.load_values(leaf)?;
+            }
+            btree::read_overflow(&self.reader, self.tree, reference, self.assembled.insert(Vec::new()))?;
+        }
+        if self.ranges.only_firsts {
+            (self.later_slots, self.first_open) = (0..0, self.later_ranges.start);
+        } else if self.ranges.get(self.later_ranges.start - 1).1.is_some() {
+            self.prefetch_next(leaf);
+        }
+        Ok(true)
+    }
+}
+
+/// Queues the children of an inner page that some ranges need.
+fn queue_children(parent: &Page, ranges: &RangeBatch, positions: Range<usize>, visits: &mut VecDeque<Visit>) {
+    for at in positions {
+        let (first, last) = ranges.get(at);
+        let from = parent.child_slot(first);
+        for page in (from..=last.map_or(from, |last| parent.child_slot(last))).map(|slot| parent.child(slot)) {
+            match visits.back_mut() {
+                Some(visit) if visit.page == page && visit.ranges.end == at => visit.ranges.end += 1,
+                _ => visits.push_back(Visit { page, ranges: at..at + 1 }),
+            }
+        }
+    }
+}
+
+/// The slots of a leaf whose keys lie in a range.
+fn slots_of(leaf: &Page, (first, last): (&[u8], Option<&[u8]>)) -> Range<usize> {
+    let from = leaf.search(first);
+    let to = last.map_or(from, |last| leaf.search(last));
+    from.unwrap_or_else(|slot| slot)..to.map_or_else(|slot| slot, |slot| slot + 1)
+}
+
+impl Cursor for RangesCursor {
+    fn advance(&mut self) -> Result<bool> {
+        let outcome = self.step();
+        if matches!(outcome, Ok(true)) {
+            return Ok(true);
+        }
+        (self.levels, self.leaf, self.later_slots) = (Vec::new(), None, 0..0);
+        existing(&self.cache, self.tree, self.at, outcome).map(|_| false)
+    }
+
+    fn key(&self) -> &[u8] {
+        assert!(self.leaf.is_some(), "the cursor is not positioned on a row");
+        &self.key
+    }
+
+    fn value(&self) -> &[u8] {
+        let leaf = self.leaf.as_ref().expect("the cursor is on a row");
+        self.assembled.as_deref().unwrap_or_else(|| leaf.raw_value(self.slot).0)
+    }
+
+    /// Only the rest of the current range is visited.
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        let last = self.leaf.as_ref().and_then(|_| self.ranges.get(self.later_ranges.start - 1).1);
+        let Some(last) = last.filter(|_| !self.ranges.only_firsts) else { return Ok(()) };
+        let (lower, upper) = (Excluded(Bytes::copy_from_slice(&self.key)), Included(Bytes::copy_from_slice(last)));
+        super::peek(&self.cache, (self.tree, self.at), &KeyRange { lower, upper }, Direction::Forward, visit)
+    }
+}
