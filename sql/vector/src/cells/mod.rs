@@ -4,11 +4,13 @@ mod route;
 mod tree;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, Statement};
+use alluvium_base::store::{KeyBatch, RangeBatch, Statement};
+use alluvium_base::supervision;
 use bytes::Bytes;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 pub(crate) use self::route::Breadth;
 use crate::VectorIndex;
@@ -21,12 +23,14 @@ pub(crate) struct Cache {
     pub prefix: Prefix,
     parts: HashMap<(u32, u32), Option<Bytes>>,
     changed: BTreeSet<(u32, u32)>,
+    /// The cells of which all parts have been read.
+    whole: HashSet<u32>,
     read_bytes: usize,
 }
 
 impl Cache {
     pub(crate) fn new(prefix: Prefix) -> Self {
-        Self { prefix, parts: HashMap::new(), changed: BTreeSet::new(), read_bytes: 0 }
+        Self { prefix, parts: HashMap::new(), changed: BTreeSet::new(), whole: HashSet::new(), read_bytes: 0 }
     }
 
     /// The approximate memory of the parts that it has read.
@@ -37,6 +41,20 @@ impl Cache {
     /// The keys and values of the changed parts, ascending. `None` is a deletion.
     pub(crate) fn changes(&self) -> impl Iterator<Item = (Vec<u8>, Option<&Bytes>)> {
         self.changed.iter().map(|name| (keys::part(&self.prefix, name.0, name.1), self.parts[name].as_ref()))
+    }
+
+    /// Adds the range of a cell's parts from one on.
+    pub(crate) fn push_parts(&self, cell: u32, first: u32, ranges: &mut RangeBatch) {
+        ranges.push_range(&keys::part(&self.prefix, cell, first), &keys::part(&self.prefix, cell, u32::MAX));
+    }
+
+    /// Keeps a part that has been read, unless it is known. It may then have been changed.
+    fn keep(&mut self, name: (u32, u32), stored: impl FnOnce() -> Option<Bytes>) -> &Option<Bytes> {
+        self.parts.entry(name).or_insert_with(|| {
+            let stored = stored();
+            self.read_bytes += size_of::<((u32, u32), Bytes)>() + stored.as_ref().map_or(0, Bytes::len);
+            stored
+        })
     }
 
     /// Adds the keys that bring a cell's centre, its state and about so many of its blocks into memory.
@@ -63,9 +81,7 @@ impl Cells<'_> {
         }
         let Some(statement) = self.statement else { return Ok(None) };
         let stored = statement.get(self.index.tree, &keys::part(&self.cache.prefix, cell, part))?;
-        self.cache.read_bytes += size_of::<((u32, u32), Bytes)>() + stored.as_ref().map_or(0, Bytes::len);
-        self.cache.parts.insert((cell, part), stored.clone());
-        Ok(stored)
+        Ok(self.cache.keep((cell, part), || stored).clone())
     }
 
     fn set_part(&mut self, cell: u32, part: u32, stored: Option<Bytes>) {
@@ -73,14 +89,43 @@ impl Cells<'_> {
         self.cache.changed.insert((cell, part));
     }
 
-    /// Reads ahead for the cells whose centres have not been read, with so many blocks of each.
-    fn load(&self, cells: impl Iterator<Item = u32>, blocks: u32) -> Result<()> {
+    /// Reads the centres of cells together. For a search, their blocks come into memory in the same round trips.
+    fn read_centres(&mut self, cells: impl Iterator<Item = u32>, breadth: Breadth) -> Result<()> {
         let Some(statement) = self.statement else { return Ok(()) };
-        let mut batch = KeyBatch::default();
-        for cell in cells.filter(|cell| !self.cache.parts.contains_key(&(*cell, CENTRE))) {
-            self.cache.name_parts(self.index, cell, blocks, &mut batch);
+        let mut cells: Vec<u32> = cells.filter(|cell| !self.cache.parts.contains_key(&(*cell, CENTRE))).collect();
+        cells.sort_unstable();
+        let mut ranges = RangeBatch::default();
+        ranges.only_firsts = true;
+        for cell in cells {
+            match breadth {
+                Breadth::Search => self.cache.push_parts(cell, CENTRE, &mut ranges),
+                Breadth::Placement => ranges.push_key(&keys::part(&self.cache.prefix, cell, CENTRE)),
+            }
         }
-        statement.load(&batch)
+        self.read(statement, ranges)
+    }
+
+    /// Reads all parts of cells together.
+    fn read_whole(&mut self, cells: impl Iterator<Item = u32>) -> Result<()> {
+        let Some(statement) = self.statement else { return Ok(()) };
+        let mut cells: Vec<u32> = cells.filter(|cell| self.cache.whole.insert(*cell)).collect();
+        cells.sort_unstable();
+        let mut ranges = RangeBatch::default();
+        cells.into_iter().for_each(|cell| self.cache.push_parts(cell, CENTRE, &mut ranges));
+        self.read(statement, ranges)
+    }
+
+    fn read(&mut self, statement: &Statement, ranges: RangeBatch) -> Result<()> {
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let mut parts = statement.scan_ranges(self.index.tree, &Arc::new(ranges))?;
+        while parts.advance()? {
+            supervision::poll()?;
+            let name = keys::name_of_part(parts.key()).ok_or_else(|| self.index.damaged("cell"))?;
+            self.cache.keep(name, || Some(Bytes::copy_from_slice(parts.value())));
+        }
+        Ok(())
     }
 
     pub(crate) fn centre(&mut self, cell: u32) -> Result<Centre> {
@@ -115,26 +160,21 @@ impl Cells<'_> {
         self.part(slot.cell, slot.part)?.ok_or_else(|| self.index.damaged("block"))
     }
 
-    /// All blocks of a cell.
-    fn blocks(&mut self, cell: u32) -> Result<Vec<Bytes>> {
+    /// Calls `visit` with each block of a cell. It returns `None` for one that is damaged.
+    fn for_each_block(&mut self, cell: u32, mut visit: impl FnMut(&Bytes) -> Option<()>) -> Result<()> {
+        self.read_whole(std::iter::once(cell))?;
         let state = self.state(cell)?;
-        if let Some(statement) = self.statement {
-            let mut batch = KeyBatch::default();
-            for part in state.blocks().step_by(2).filter(|part| !self.cache.parts.contains_key(&(cell, *part))) {
-                batch.push(self.index.tree, &keys::part(&self.cache.prefix, cell, part));
-            }
-            statement.load(&batch)?;
-        }
-        state.blocks().map(|part| self.block(Slot { cell, part })).collect()
+        let visited = state.blocks().try_for_each(|part| visit(self.cache.parts.get(&(cell, part))?.as_ref()?));
+        visited.ok_or_else(|| self.index.damaged("block"))
     }
 
     /// The keys of a cell's postings, ascending.
     pub(crate) fn members(&mut self, cell: u32) -> Result<Vec<Bytes>> {
-        let mut members = Vec::new();
-        for block in self.blocks(cell)? {
-            let postings = posting::list(&block, self.index.width()).ok_or_else(|| self.index.damaged("block"))?;
-            members.extend(postings.into_iter().map(|(key, _)| block.slice_ref(key)));
-        }
+        let (mut members, width) = (Vec::new(), self.index.width());
+        self.for_each_block(cell, |block| {
+            members.extend(posting::list(block, width)?.into_iter().map(|(key, _)| block.slice_ref(key)));
+            Some(())
+        })?;
         members.sort_unstable();
         Ok(members)
     }

@@ -5,15 +5,13 @@ use alluvium_base::supervision;
 
 use super::Cells;
 use crate::format::keys::ROOT;
-use crate::format::posting::{self, BLOCK_BYTES};
-use crate::math::{Estimator, Target, kernels};
+use crate::format::posting;
+use crate::math::{Estimate, Estimator, Target, kernels};
 
 /// The leaves among which a row's two cells are chosen.
 const PLACEMENT_CELLS: usize = 12;
 /// The children that are estimated for each cell that is wanted.
 const CHILDREN_PER_CELL: usize = 32;
-/// The usual length of a row's key, for the number of blocks to read ahead.
-const USUAL_KEY_BYTES: usize = 16;
 
 /// The purpose of routing, which decides its effort.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,10 +25,42 @@ pub(crate) enum Breadth {
 /// A child of an opened cell.
 #[derive(Clone, Copy)]
 struct Candidate {
-    estimate: f32,
-    /// One deviation less.
+    /// The estimate in the high half, as a number with its order, and the cell in the low half.
+    rank: u64,
+    /// The estimate less one deviation.
     least: f32,
-    cell: u32,
+}
+
+impl Candidate {
+    #[inline(always)]
+    fn new(estimate: &Estimate, cell: u32) -> Self {
+        let bits = estimate.score.to_bits();
+        let ordered = bits ^ ((bits.cast_signed() >> 31).cast_unsigned() | 1 << 31);
+        Self { rank: u64::from(ordered) << 32 | u64::from(cell), least: estimate.score - estimate.error }
+    }
+}
+
+/// The least `count` ranks, at least one, in any order. Few candidates are below those so far, so most take one comparison.
+fn least_ranks(candidates: &[Candidate], count: usize) -> Vec<u64> {
+    let shorten = |ranks: &mut Vec<u64>| {
+        let greatest = *ranks.select_nth_unstable(count - 1).1;
+        ranks.truncate(count);
+        greatest
+    };
+    let (room, mut greatest) = (count.saturating_mul(2), u64::MAX);
+    let mut ranks = Vec::with_capacity(room.min(candidates.len()));
+    for candidate in candidates {
+        if candidate.rank <= greatest {
+            ranks.push(candidate.rank);
+            if ranks.len() == room {
+                greatest = shorten(&mut ranks);
+            }
+        }
+    }
+    if ranks.len() > count {
+        shorten(&mut ranks);
+    }
+    ranks
 }
 
 impl Cells<'_> {
@@ -66,31 +96,24 @@ impl Cells<'_> {
             let opened = self.descend(target, (top, level + 1), parents, breadth)?;
             let candidates = self.estimate_children(target, &opened)?;
             if opened.len() < parents || candidates.len() >= wanted / 2 {
-                let postings = if level == 0 { sizes.most_postings } else { 2 * sizes.inner_children };
-                let bytes = postings * posting::bytes(USUAL_KEY_BYTES, self.index.width());
-                let blocks = if breadth == Breadth::Search { bytes.div_ceil(BLOCK_BYTES).min(postings) } else { 0 };
-                return self.examine(target, candidates, count, blocks as u32);
+                return self.examine(target, candidates, count, breadth);
             }
             parents = parents.saturating_mul(2);
         }
     }
 
     fn estimate_children(&mut self, target: Target<'_>, parents: &[(f32, u32)]) -> Result<Vec<Candidate>> {
-        let (mut candidates, mut estimates) = (Vec::new(), Vec::new());
+        self.read_whole(parents.iter().map(|(_, parent)| *parent))?;
+        let mut candidates = Vec::with_capacity(self.index.sizes.root_children);
         for (_, parent) in parents {
             supervision::poll()?;
             let estimator = Estimator::new(target, &self.centre(*parent)?.to_vec());
-            for block in self.blocks(*parent)? {
-                estimator.estimate(&block, &mut estimates).ok_or_else(|| self.index.damaged("block"))?;
-                for estimate in estimates.drain(..) {
-                    let cell = posting::child(&block[estimate.key]).ok_or_else(|| self.index.damaged("block"))?;
-                    candidates.push(Candidate {
-                        estimate: estimate.score,
-                        least: estimate.score - estimate.error,
-                        cell,
-                    });
-                }
-            }
+            self.for_each_block(*parent, |block| {
+                estimator.estimate(block, |estimate| {
+                    candidates.push(Candidate::new(&estimate, posting::child(&block[estimate.key.clone()])?));
+                    Some(())
+                })
+            })?;
         }
         Ok(candidates)
     }
@@ -102,21 +125,22 @@ impl Cells<'_> {
         target: Target<'_>,
         mut candidates: Vec<Candidate>,
         count: usize,
-        blocks: u32,
+        breadth: Breadth,
     ) -> Result<Vec<(f32, u32)>> {
         let (mut examined, mut batch, mut centre) = (Vec::new(), count.max(1), vec![0.0; self.index.width()]);
         while !candidates.is_empty() {
             supervision::poll()?;
-            let rest = candidates.len().saturating_sub(batch);
-            candidates.select_nth_unstable_by(rest, |a, b| b.estimate.total_cmp(&a.estimate).then(b.cell.cmp(&a.cell)));
-            self.load(candidates[rest..].iter().map(|candidate| candidate.cell), blocks)?;
-            for Candidate { cell, .. } in candidates.drain(rest..) {
+            let ranks = least_ranks(&candidates, batch);
+            let cells = ranks.iter().map(|rank| *rank as u32);
+            self.read_centres(cells.clone(), breadth)?;
+            for cell in cells {
                 self.centre(cell)?.expand(&mut centre);
                 examined.push((target.score(&centre), cell));
             }
             examined.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
             let threshold = examined[(count / 4).min(examined.len() - 1)].0;
-            candidates.retain(|candidate| candidate.least < threshold);
+            let last = ranks.into_iter().max().unwrap_or(u64::MAX);
+            candidates.retain(|candidate| candidate.least < threshold && candidate.rank > last);
             batch = batch.saturating_mul(2);
         }
         examined.truncate(count);

@@ -113,7 +113,7 @@ impl Cells<'_> {
     pub(crate) fn children(&mut self, cell: u32) -> Result<Vec<u32>> {
         let children: Option<Vec<u32>> = self.members(cell)?.iter().map(|key| posting::child(key)).collect();
         let children = children.filter(|children| !children.is_empty()).ok_or_else(|| self.index.damaged("block"))?;
-        self.load(children.iter().copied(), 0)?;
+        self.read_centres(children.iter().copied(), Breadth::Placement)?;
         Ok(children)
     }
 

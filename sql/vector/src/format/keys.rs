@@ -110,10 +110,10 @@ pub(crate) fn split_part(key: &[u8]) -> Option<(Prefix, u32, u32)> {
     reader.end(fields)
 }
 
-/// The keys of a cell's blocks.
-pub(crate) fn blocks(prefix: &Prefix, cell: u32) -> KeyRange {
-    let end = |number| std::ops::Bound::Included(part(prefix, cell, number).into());
-    KeyRange { lower: end(FIRST_BLOCK), upper: end(u32::MAX) }
+/// The cell and the part in a key that is known to be that of a part.
+pub(crate) fn name_of_part(key: &[u8]) -> Option<(u32, u32)> {
+    let mut reader = Reader(key.last_chunk::<8>()?);
+    reader.ordered().zip(reader.ordered())
 }
 
 /// The beginning of the keys of loose rows.

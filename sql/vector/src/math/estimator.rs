@@ -107,15 +107,14 @@ impl Estimator {
         Self { base, weights: [of_square, of_product, of_rest * step / 2.0], spread, planes, total }
     }
 
-    /// Replaces `out` by the estimates of a block's postings. `None` if the block is damaged.
-    pub(crate) fn estimate(&self, block: &[u8], out: &mut Vec<Estimate>) -> Option<()> {
-        out.clear();
-        dispatch!(Level::new(), simd => self.estimate_with(simd, block, out))
+    /// Calls `each` with the estimates of a block's postings. `None` if the block is damaged, or `each` says so.
+    pub(crate) fn estimate(&self, block: &[u8], mut each: impl FnMut(Estimate) -> Option<()>) -> Option<()> {
+        dispatch!(Level::new(), simd => self.estimate_with(simd, block, &mut each))
     }
 
     /// The level matters for the instruction that counts bits.
     #[inline(always)]
-    fn estimate_with<S: Simd>(&self, _: S, block: &[u8], out: &mut Vec<Estimate>) -> Option<()> {
+    fn estimate_with<S: Simd>(&self, _: S, block: &[u8], each: &mut impl FnMut(Estimate) -> Option<()>) -> Option<()> {
         let (width, mut at) = (self.planes.len() * WORD_BITS, 0);
         while at < block.len() {
             let posting = posting::at(block, at, width)?;
@@ -131,7 +130,7 @@ impl Estimator {
                 return None;
             }
             at = posting.end;
-            out.push(Estimate { score, error, key: posting.key });
+            each(Estimate { score, error, key: posting.key })?;
         }
         Some(())
     }

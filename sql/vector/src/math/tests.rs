@@ -46,7 +46,10 @@ fn estimates_have_no_bias_and_the_stated_deviation() {
                 let (query, point, mut estimates) = (near(), near(), Vec::new());
                 let target = Target { point: &query, is_product };
                 Estimator::new(target, &centre)
-                    .estimate(&posting::encode(b"k", &point, &centre), &mut estimates)
+                    .estimate(&posting::encode(b"k", &point, &centre), |estimate| {
+                        estimates.push(estimate);
+                        Some(())
+                    })
                     .unwrap();
                 let rounding = if is_product { 1e-5 * target.score(&centre).abs() } else { 0.0 };
                 (estimates[0].score - target.score(&point)) / (estimates[0].error - rounding)

@@ -1,10 +1,14 @@
 //! [`Pool`]: the candidates of a search, and the rows that it has returned.
 
+use std::ops::Range;
+
 use super::KeySet;
 use crate::math::Estimate;
 
 /// The deviations by which a row's true score may lie below its estimate. About 3 % of the rows right at the bound lie beyond.
 const DEVIATIONS: f32 = 1.9;
+/// A key up to this length is copied together with the bytes after it, because a copy of a fixed length needs no call.
+const SHORT_KEY_BYTES: usize = 16;
 
 /// The least score that a row is likely to have.
 pub(super) fn least_score(estimate: &Estimate) -> f32 {
@@ -56,26 +60,35 @@ impl Pool {
         self.passes(key) && !self.returned.contains(key)
     }
 
+    #[inline(always)]
     fn passes(&self, key: &[u8]) -> bool {
         self.filter.as_ref().is_none_or(|filter| filter.contains(key))
     }
 
-    /// Adds a row whose score is known to lie between `least` and about `score`.
-    #[inline]
-    pub(super) fn add(&mut self, key: &[u8], (score, least): (f32, f32), origin: Origin) {
-        if least <= self.bound && self.passes(key) {
+    /// Adds a row that has no code. Its score is infinite.
+    pub(super) fn add_loose(&mut self, key: &[u8], score: f32) {
+        self.add(key, 0..key.len(), (score, score), Origin::NO_CELL);
+    }
+
+    /// Adds a row whose score is known to lie between `least` and about `score`. `key` is a part of `bytes`.
+    #[inline(always)]
+    fn add(&mut self, bytes: &[u8], key: Range<usize>, (score, least): (f32, f32), origin: Origin) {
+        if least <= self.bound && self.passes(&bytes[key.clone()]) {
             let start = self.keys.len();
-            self.keys.extend_from_slice(key);
+            match bytes[key.start..].first_chunk::<SHORT_KEY_BYTES>().filter(|_| key.len() <= SHORT_KEY_BYTES) {
+                Some(chunk) => self.keys.extend_from_slice(chunk),
+                None => self.keys.extend_from_slice(&bytes[key.clone()]),
+            }
+            self.keys.truncate(start + key.len());
             self.candidates.push(Candidate { score, least, origin, start, end: self.keys.len() });
             self.accepted += usize::from(origin.rank > 0);
         }
     }
 
-    /// Adds the postings of a block.
-    pub(super) fn add_block(&mut self, block: &[u8], estimates: &[Estimate], origin: Origin) {
-        for estimate in estimates {
-            self.add(&block[estimate.key.clone()], (estimate.score, least_score(estimate)), origin);
-        }
+    /// Adds a posting of a block.
+    #[inline(always)]
+    pub(super) fn add_posting(&mut self, block: &[u8], estimate: &Estimate, origin: Origin) {
+        self.add(block, estimate.key.clone(), (estimate.score, least_score(estimate)), origin);
     }
 
     /// At most `count` new rows that may be within the bound, the best first. None only if there are no such rows.

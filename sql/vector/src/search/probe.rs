@@ -1,16 +1,17 @@
 //! [`Prober`]: the part of a search that reads the index, and fills the pool of candidates.
 
 use std::collections::btree_map::{BTreeMap, Entry};
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, RangeBatch, Statement};
 use alluvium_base::supervision;
 use hashbrown::HashSet;
 
 use super::pool::{Origin, Pool, least_score};
 use super::{Figures, Query};
 use crate::cells::{Breadth, Cache, Cells};
-use crate::format::keys::{self, Kind, ROOT, TOTALS};
+use crate::format::keys::{self, FIRST_BLOCK, Kind, ROOT, TOTALS};
 use crate::format::{Loose, Pending, Prefix};
 use crate::math::{Estimator, Target};
 use crate::{Metric, VectorIndex};
@@ -120,7 +121,7 @@ impl Prober {
         let target = Target { point: &self.point, is_product: self.index.metric == Metric::InnerProduct };
         let is_searched =
             |prefix: &[u8]| self.branches.binary_search_by(|branch| branch.cache.prefix.as_bytes().cmp(prefix)).is_ok();
-        let (mut estimators, mut estimates) = (BTreeMap::new(), Vec::new());
+        let mut estimators = BTreeMap::new();
         let mut entries = statement.scan(self.index.tree, Kind::Pending.range(), Direction::Forward)?;
         while entries.advance()? {
             supervision::poll()?;
@@ -132,7 +133,7 @@ impl Prober {
             match Pending::decode(entries.value(), self.index.width()).ok_or_else(damaged)? {
                 Pending::Loose { prefix, loose, key } if is_searched(prefix) => {
                     let score = if loose == Loose::First { f32::NEG_INFINITY } else { f32::INFINITY };
-                    self.pool.add(key, (score, score), Origin::NO_CELL);
+                    self.pool.add_loose(key, score);
                 }
                 Pending::Coded { prefix, anchor, posting, .. } if is_searched(prefix) => {
                     let estimator = match estimators.entry(anchor) {
@@ -141,8 +142,11 @@ impl Prober {
                             new.insert(Estimator::new(target, &self.index.anchor(statement, anchor)?))
                         }
                     };
-                    estimator.estimate(posting, &mut estimates).ok_or_else(damaged)?;
-                    self.pool.add_block(posting, &estimates, Origin::NO_CELL);
+                    let add = |estimate| {
+                        self.pool.add_posting(posting, &estimate, Origin::NO_CELL);
+                        Some(())
+                    };
+                    estimator.estimate(posting, add).ok_or_else(damaged)?;
                 }
                 _ => {}
             }
@@ -158,7 +162,7 @@ impl Prober {
         let mut entries = statement.scan(self.index.tree, range, Direction::Forward)?;
         while self.has_room() && entries.advance()? {
             supervision::poll()?;
-            self.pool.add(entries.value(), (f32::NEG_INFINITY, f32::NEG_INFINITY), Origin::NO_CELL);
+            self.pool.add_loose(entries.value(), f32::NEG_INFINITY);
         }
         Ok(self.has_room())
     }
@@ -204,30 +208,39 @@ impl Prober {
         let leaves = cells.nearest(target, 0, count, Breadth::Search)?;
         *is_exhausted = leaves.len() < count;
         self.cached_bytes += cells.cache.memory_bytes() - bytes_before;
-        let (mut centre, mut estimates) = (vec![0.0; self.index.width()], Vec::new());
+        let mut new: Vec<(u32, usize)> = Vec::new();
         for (_, leaf) in leaves {
+            new.extend(probed.insert(leaf).then_some((leaf, probed.len())));
+        }
+        new.sort_unstable();
+        self.figures.cells += new.len() as u64;
+        let mut ranges = RangeBatch::default();
+        new.iter().for_each(|(leaf, _)| cells.cache.push_parts(*leaf, FIRST_BLOCK, &mut ranges));
+        let mut blocks = statement.scan_ranges(self.index.tree, &Arc::new(ranges))?;
+        let (mut centre, mut has_block) = (vec![0.0; self.index.width()], blocks.advance()?);
+        let (index, pool, figures, radius) = (&self.index, &mut self.pool, &mut self.figures, self.radius);
+        for (leaf, rank) in new {
             supervision::poll()?;
-            if !probed.insert(leaf) {
-                continue;
-            }
             cells.centre(leaf)?.expand(&mut centre);
-            let estimator = Estimator::new(target, &centre);
-            let origin = Origin { prefix: at as u32, rank: probed.len() as u32 };
-            let mut blocks =
-                statement.scan(self.index.tree, keys::blocks(&cells.cache.prefix, leaf), Direction::Forward)?;
-            self.figures.cells += 1;
-            while blocks.advance()? {
-                estimator.estimate(blocks.value(), &mut estimates).ok_or_else(|| self.index.damaged("block"))?;
-                self.pool.add_block(blocks.value(), &estimates, origin);
-                if estimates.iter().any(|estimate| least_score(estimate) <= self.radius) {
-                    *reached = probed.len();
-                }
-                self.figures.postings += estimates.len() as u64;
-                if self.pool.memory_bytes() + self.cached_bytes > self.memory_bytes {
+            let (estimator, origin) =
+                (Estimator::new(target, &centre), Origin { prefix: at as u32, rank: rank as u32 });
+            let mut is_reached = false;
+            while has_block && keys::name_of_part(blocks.key()).is_some_and(|(cell, _)| cell == leaf) {
+                let block = blocks.value();
+                let add = |estimate| {
+                    pool.add_posting(block, &estimate, origin);
+                    is_reached |= least_score(&estimate) <= radius;
+                    figures.postings += 1;
+                    Some(())
+                };
+                estimator.estimate(block, add).ok_or_else(|| index.damaged("block"))?;
+                if pool.memory_bytes() + self.cached_bytes > self.memory_bytes {
                     return Ok(false);
                 }
+                has_block = blocks.advance()?;
             }
+            *reached = if is_reached { rank.max(*reached) } else { *reached };
         }
-        Ok(true)
+        if has_block { Err(index.damaged("block")) } else { Ok(true) }
     }
 }
