@@ -145,6 +145,8 @@ pub struct IndexReader<'a> {
     pub eval: &'a EvalContext,
     /// The memory that one search may hold.
     pub memory_bytes: usize,
+    /// Called for each entry that a search of a spatial column reads. Its error ends the search.
+    pub on_entry: &'a dyn Fn() -> Result<()>,
 }
 
 /// Candidates of a search for nearest neighbours. They may end before the table does.

@@ -26,11 +26,13 @@ pub struct RowKeys {
     source: Source,
     /// The current key; empty before the first.
     key: Vec<u8>,
+    /// A buffer for the least key after it.
+    successor: Vec<u8>,
 }
 
 impl RowKeys {
     fn new(source: Source) -> Self {
-        Self { source, key: Vec::new() }
+        Self { source, key: Vec::new(), successor: Vec::new() }
     }
 
     /// The keys that follow a prefix in the entries of an index. `has_lists` is [`crate::Index::has_posting_lists`].
@@ -59,8 +61,12 @@ impl RowKeys {
 
     /// The next key.
     pub fn next_key(&mut self, statement: &Statement) -> Result<Option<&[u8]>> {
-        let successor = [&self.key[..], &[0]].concat();
-        if !self.seek(&successor, statement)? {
+        let mut successor = std::mem::take(&mut self.successor);
+        successor.clone_from(&self.key);
+        successor.push(0);
+        let has_key = self.seek(&successor, statement)?;
+        self.successor = successor;
+        if !has_key {
             self.source = Source::Ended;
             self.key.clear();
             return Ok(None);
@@ -79,7 +85,7 @@ impl RowKeys {
 
     /// Goes on to the first key that is not less than `target`, if there is one.
     fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<bool> {
-        let Self { source, key } = self;
+        let Self { source, key, .. } = self;
         if key.as_slice() >= target {
             return Ok(true);
         }

@@ -94,7 +94,15 @@ impl IndexAccess {
         memory_bytes: usize,
     ) -> IndexReader<'a> {
         let has_lists = self.index.has_posting_lists();
-        IndexReader { statement, tree: self.tree, has_lists, keys: &self.columns, eval, memory_bytes }
+        IndexReader {
+            statement,
+            tree: self.tree,
+            has_lists,
+            keys: &self.columns,
+            eval,
+            memory_bytes,
+            on_entry: &|| Ok(()),
+        }
     }
 
     /// A loader of its entries. The tree must be new and empty.

@@ -2,7 +2,9 @@
 //! these may start on a socket thread. Estimates can be wrong, so the rows read there are limited
 //! (`Session::fetch_quickly`).
 
-use super::{Expr, IndexRange, KeyMatch, Node, Plan, SubqueryKind};
+use alluvium_catalog::terms::TermClass;
+
+use super::{Expr, IndexRange, KeyMatch, Node, Plan, RowSearch, SubqueryKind};
 
 /// More rows of VALUES or keys of a list than this are not point work.
 const MAX_ROWS: usize = 64;
@@ -46,6 +48,7 @@ impl Plan {
             is_range_read &= plan.node_is_point()
                 || matches!(plan.node, Node::IndexScan { .. } | Node::Distinct { .. })
                 || matches!(&plan.node, Node::IndexJoin { range, .. } if range.is_single())
+                || plan.searches_window()
                 || matches!(&plan.node, Node::Append { inputs, .. } if inputs.len() <= MAX_ROWS);
             plan.for_each_expr(&mut |expr| is_range_read &= !waits(expr));
         });
@@ -55,6 +58,15 @@ impl Plan {
     /// Whether it finds its rows by an index.
     fn searches(&self) -> bool {
         matches!(&self.node, Node::IndexScan { range, .. } if !range.leading.is_empty() && range.is_single())
+    }
+
+    /// Whether it finds its rows by spatial columns of an index. Such a search counts its entries.
+    fn searches_window(&self) -> bool {
+        let Node::KeyScan { table, search: RowSearch::Conditions { index, conditions }, .. } = &self.node else {
+            return false;
+        };
+        let columns = table.key_columns(Some(index));
+        conditions.iter().all(|own| columns[own.column].class.is_some_and(|class| class.terms == TermClass::Extent))
     }
 
     fn node_is_point(&self) -> bool {

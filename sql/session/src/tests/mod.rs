@@ -657,25 +657,48 @@ fn short_ranges_are_point_work() {
     query(&mut session, "INSERT INTO t SELECT n, n / 2 FROM generate_series(1, 1000) n; ANALYZE t");
     query(&mut session, "SET plan_cache_mode = force_generic_plan");
     session.prepare("range", "SELECT DISTINCT b FROM t WHERE a BETWEEN 2 AND $1 ORDER BY b", &[]).expect("it is sound");
-    // Whether it began as point work, whether it ended so, and its rows.
-    let mut run = |end: &[u8]| {
-        session.bind("", "range", &[], &[Some(end)], &[]).expect("a number");
-        let (mut lines, mut limit) = (Lines::default(), u64::MAX);
-        let began = session.scheduling_class("") == SchedulingClass::Point;
-        let ended = began && session.fetch_quickly("", &mut limit, &mut lines).expect("it runs").is_some();
-        if !ended {
-            lines = Lines::default();
-            session.fetch("", &mut limit, &mut lines).expect("it runs");
-        }
-        assert_eq!(session.commit_is_quick(), ended);
-        session.end_statement_group().expect("it commits");
-        (began, ended, lines.0.len())
-    };
+    let mut run = |end: &[u8]| run_range(&mut session, end);
     run(b"101");
     assert_eq!(run(b"101"), (true, true, 50));
     assert_eq!(run(b"901"), (true, false, 450));
     assert_eq!(run(b"101"), (false, false, 50));
     assert!((0..40).any(|_| run(b"101") == (true, true, 50)));
+}
+
+/// The entries of a spatial index count, also those that give no row.
+#[test]
+fn small_windows_are_point_work() {
+    let server = server();
+    let mut session = connect(&server);
+    query(&mut session, "CREATE TABLE t (p point); CREATE INDEX ON t USING gist (p)");
+    query(
+        &mut session,
+        "INSERT INTO t SELECT point(2 + n / 50, 2 + n % 50) FROM generate_series(0, 2499) n; ANALYZE t",
+    );
+    query(&mut session, "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off");
+    session.prepare("range", "SELECT p FROM t WHERE p <@ $1::box", &[]).expect("it is sound");
+    let mut run = |window: &[u8]| run_range(&mut session, window);
+    for (large, rows) in [(&b"(2,2),(31,31)"[..], 900), (b"(2,8.5),(60,8.5)", 0)] {
+        assert!((0..40).any(|_| run(b"(4,4),(6,6)") == (true, true, 9)));
+        assert_eq!(run(large), (true, false, rows));
+    }
+    query(&mut session, "INSERT INTO t SELECT point('infinity', n) FROM generate_series(1, 300) n");
+    assert!((0..40).all(|_| matches!(run_range(&mut session, b"(4,4),(6,6)"), (_, false, 9))));
+}
+
+/// Runs the statement `range`. Returns whether it began as point work, whether it ended so, and its rows.
+fn run_range(session: &mut Session, value: &[u8]) -> (bool, bool, usize) {
+    session.bind("", "range", &[], &[Some(value)], &[]).expect("a valid value");
+    let (mut lines, mut limit) = (Lines::default(), u64::MAX);
+    let began = session.scheduling_class("") == SchedulingClass::Point;
+    let ended = began && session.fetch_quickly("", &mut limit, &mut lines).expect("it runs").is_some();
+    if !ended {
+        lines = Lines::default();
+        session.fetch("", &mut limit, &mut lines).expect("it runs");
+    }
+    assert_eq!(session.commit_is_quick(), ended);
+    session.end_statement_group().expect("it commits");
+    (began, ended, lines.0.len())
 }
 
 /// Takes no rows, and wants to know what reads much.

@@ -1,7 +1,7 @@
 //! Searches for containment, overlap and position. The scan follows the curve, and skips the stretches that leave the window.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, Statement};
+use alluvium_base::store::Direction;
 use alluvium_types::Datum;
 use alluvium_types::functions::{Intrinsic, Position};
 use alluvium_types::geometry::Extent;
@@ -95,12 +95,13 @@ impl CodeWindow {
     }
 
     /// Visits the keys of its rows until `visit` returns false, and returns whether that has not happened.
-    fn scan(&self, column: Column, statement: &Statement, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
-        let [mut next, last] = self.ends;
+    fn scan(&self, column: Column, index: IndexReader<'_>, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<bool> {
+        let ([mut next, last], statement) = (self.ends, index.statement);
         'descents: loop {
             let (mut entries, mut skipped) = (column.scan(statement, self.grid, [next, last], Direction::Forward)?, 0);
             while let Some((code, key)) = entries.next()? {
                 statement.interrupt().check()?;
+                (index.on_entry)()?;
                 if code < next {
                     skipped += 1;
                     if skipped > MAX_SKIPPED {
@@ -144,9 +145,16 @@ pub(in crate::access_method) fn search<'c>(
     };
     for grid in column.grids(index.statement)? {
         let fits = match grid.map(|grid| window.on(grid)) {
-            Some(Some(codes)) => codes.scan(column, index.statement, &mut collect)?,
+            Some(Some(codes)) => codes.scan(column, index, &mut collect)?,
             Some(None) => true,
-            None => column.scan_unplaced(index.statement)?.all(&mut collect)?,
+            None => {
+                let mut outcome = Ok(());
+                let fits = column.scan_unplaced(index.statement)?.all(&mut |key| {
+                    outcome = (index.on_entry)();
+                    outcome.is_ok() && collect(key)
+                })?;
+                outcome.map(|()| fits)?
+            }
         };
         if !fits {
             return Ok(None);

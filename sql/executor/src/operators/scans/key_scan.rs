@@ -88,6 +88,7 @@ impl Operator for KeyScan {
                         continue;
                     }
                     cx.poll()?;
+                    cx.spend()?;
                     output.pass(&**cursor, &mut self.window, cx)?;
                     if output.put(cursor.key(), cursor.value(), need, cx, out)? {
                         return Ok(true);

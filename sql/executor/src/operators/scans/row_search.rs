@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
 use alluvium_catalog::Table;
-use alluvium_catalog::access_method::{IndexCondition, RowKeys};
+use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
 use alluvium_types::{Datum, row_key_of_tid, row_keys_between_tids};
 use bytes::Bytes;
@@ -36,6 +36,7 @@ impl RowSearchCode {
             Self::Conditions(index, conditions) => {
                 let known = conditions.iter().map(|condition| condition.try_map(|value| value.eval(&[], cx)));
                 let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
+                let reader = IndexReader { on_entry: &|| cx.spend(), ..reader };
                 index.method().search(reader, &known.collect::<Result<Vec<_>>>()?)
             }
             Self::Listed(index, condition) => keys_of_list(index, condition, limit, cx),

@@ -103,7 +103,9 @@ impl<F: Builtin> FunctionRef<F> {
         let Signature { name, operator, args, result, .. } = function.signature();
         let (intrinsic, quick) = match operator {
             true if args[0].base.is_geometric() => {
-                (Intrinsic::of_geometric_operator(name).filter(|_| args.len() == 2), false)
+                // The work on a path or a polygon grows with its points.
+                let is_quick = args.iter().all(|arg| arg.length() > 0);
+                (Intrinsic::of_geometric_operator(name).filter(|_| args.len() == 2), is_quick)
             }
             // A coordinate of a cube is no part of a document.
             true if name == "->" && args[0].base == crate::BaseType::Cube => (None, true),
