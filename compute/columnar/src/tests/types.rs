@@ -163,3 +163,22 @@ fn an_odd_value_does_not_slow_other_partitions() {
     ];
     check_slow_work(session, &queries);
 }
+
+#[test]
+fn long_vectors_are_left_to_the_row_engine_unless_few_are_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(
+        session,
+        "CREATE EXTENSION vector; CREATE TABLE items (id int PRIMARY KEY, kind int, v vector(400));
+        INSERT INTO items SELECT g, g % 100, ARRAY[g % 97, g % 89]::vector || (SELECT array_fill(1, ARRAY[398])::vector)
+        FROM generate_series(1, 12000) g; ANALYZE items",
+    );
+    let near = format!("'[{}]'", ["7"; 400].join(","));
+    for (condition, is_columnar) in [("true", false), ("kind = 3", true)] {
+        let query = format!("SELECT id FROM items WHERE {condition} ORDER BY v <-> {near}, id LIMIT 5");
+        assert!(check(session, &query).contains("Custom Scan"));
+        let explained = run(session, &format!("SET alluvium.columnar = on; EXPLAIN {query}")).join("\n");
+        assert_eq!(explained.contains("Custom Scan"), is_columnar, "{explained}");
+    }
+}

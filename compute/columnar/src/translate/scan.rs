@@ -6,6 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
 use alluvium_planner::plan::{Expr, Node, Plan, ScanOutput};
+use alluvium_types::BaseType;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::empty::EmptyExec;
@@ -72,6 +73,17 @@ impl Columns<'_> {
     }
 }
 
+/// The cost of turning a value of a column into one of the row engine, if it is a vector. That engine reads vectors in their pages.
+fn vector_cost(of: alluvium_types::DataType) -> f64 {
+    /// An element costs about twice its share of a page.
+    const ELEMENT_COST: f64 = 0.001;
+    const USUAL_DIMENSIONS: i32 = 768;
+    if of.array || !matches!(of.base, BaseType::Vector | BaseType::Halfvec) {
+        return 0.0;
+    }
+    ELEMENT_COST * f64::from(if of.modifier > 0 { of.modifier } else { USUAL_DIMENSIONS })
+}
+
 impl Translator<'_> {
     pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
@@ -106,6 +118,8 @@ impl Translator<'_> {
                     // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
                     self.cost_by_rows += plan.total_cost / 2.0;
                 }
+                let kept = columns.ids[..columns.kept].iter().map(|id| table.columns[id.position].data_type);
+                self.cost_by_rows += plan.rows * kept.map(vector_cost).sum::<f64>();
                 let kept = Schema::new(&schema.fields()[..columns.kept]);
                 piece(Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))).into()
             }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::Row;
+use alluvium_types::{Datum, Row};
 
+use super::distance_cutoff::{ColumnDistance, DistanceCutoff};
 use super::{Factory, Need, Node, Operator, eval_into, passes};
 use crate::{CompiledExpr, Context};
 
@@ -69,7 +70,26 @@ impl Operator for Project {
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let exprs = &self.code.exprs;
         // Any other expression may fail or have an effect, and PostgreSQL evaluates it for every row.
-        if !exprs.iter().all(|expr| matches!(expr, CompiledExpr::Column(_) | CompiledExpr::Literal(_))) {
+        let is_plain = |expr: &CompiledExpr| matches!(expr, CompiledExpr::Column(_) | CompiledExpr::Literal(_));
+        if let Need::UpTo(column, cutoff) = need
+            && let Some(distance) = ColumnDistance::of(&exprs[column])
+            && cutoff.rejects_null()
+            && exprs.iter().enumerate().all(|(at, expr)| at == column || is_plain(expr))
+        {
+            let read = |within: &DistanceCutoff<'_>| {
+                self.input.next_for(Need::Within(distance.column, within), cx, &mut self.row)
+            };
+            if !distance.up_to(cutoff, cx, read)? {
+                return Ok(false);
+            }
+            if self.row[distance.column].is_null() {
+                out.clear();
+                out.resize_with(exprs.len(), || Datum::Null);
+                return Ok(true);
+            }
+            return eval_into(exprs, &self.row, cx, out).map(|()| true);
+        }
+        if !exprs.iter().all(is_plain) {
             return self.next(cx, out);
         }
         let need = match need {
@@ -77,6 +97,10 @@ impl Operator for Project {
             Need::Nothing => return self.input.next_for(need, cx, &mut self.row),
             Need::UpTo(column, cutoff) => match exprs[column] {
                 CompiledExpr::Column(source) => Need::UpTo(source, cutoff),
+                _ => Need::Row,
+            },
+            Need::Within(column, within) => match exprs[column] {
+                CompiledExpr::Column(source) => Need::Within(source, within),
                 _ => Need::Row,
             },
         };

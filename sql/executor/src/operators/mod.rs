@@ -5,6 +5,7 @@ mod aggregate;
 mod append;
 mod columnar;
 mod cte;
+mod distance_cutoff;
 mod distinct;
 mod filter;
 mod gate;
@@ -62,6 +63,7 @@ pub(super) use writes::update::UpdateCode;
 
 pub(super) use self::actuals::Counters;
 use self::actuals::Measured;
+use self::distance_cutoff::DistanceCutoff;
 use self::sort::Cutoff;
 use super::{CompiledExpr, Context};
 
@@ -85,6 +87,8 @@ pub(crate) enum Need<'a> {
     Nothing,
     /// One column, and the others unless a top-N sort rejects the row by that one. They may then be NULL.
     UpTo(usize, &'a Cutoff<'a>),
+    /// The row, unless a top-N sort rejects it by the distance of one column. That column and the others may then be NULL.
+    Within(usize, &'a DistanceCutoff<'a>),
 }
 
 /// A compiled operator.

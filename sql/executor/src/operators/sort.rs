@@ -9,6 +9,7 @@ use alluvium_planner::plan::SortKey;
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::{Datum, Row};
 
+use super::distance_cutoff::ColumnDistance;
 use super::{Factory, Need, Node, Operator};
 use crate::expr::compare;
 use crate::memory::owned_bytes;
@@ -87,13 +88,30 @@ impl SortOrder {
         self.extend(row, cx).map(|()| true)
     }
 
-    /// [`SortOrder::read`] for a sort that rejects the rows after `last`. Those may have only their first key.
+    /// [`SortOrder::read`] for a sort that rejects the rows after `last`. Those may have only their first key, or be left out.
     #[inline]
     fn read_up_to(&self, input: &mut dyn Operator, row: &mut Row, last: Option<&Row>, cx: &Context) -> Result<bool> {
         match (last, self.keys.first()) {
             (Some(last), Some(&(column, order))) if self.computed.is_empty() => {
                 cx.poll()?;
                 input.next_for(Need::UpTo(column, &Cutoff { value: &last[column], order }), cx, row)
+            }
+            (Some(last), Some(&(column, order)))
+                if let [key] = &self.computed[..]
+                    && column == self.width
+                    && let Some(distance) = ColumnDistance::of(key)
+                    && let cutoff = (Cutoff { value: &last[column], order })
+                    && cutoff.rejects_null() =>
+            {
+                distance.up_to(&cutoff, cx, |within| {
+                    while input.next_for(Need::Within(distance.column, within), cx, row)? {
+                        cx.poll()?;
+                        if !row[distance.column].is_null() {
+                            return self.extend(row, cx).map(|()| true);
+                        }
+                    }
+                    Ok(false)
+                })
             }
             _ => self.read(input, row, cx),
         }
@@ -140,6 +158,12 @@ impl Cutoff<'_> {
     #[inline]
     pub(crate) fn rejects(&self, value: &Datum) -> bool {
         compare_keys(value, self.value, self.order).is_gt()
+    }
+
+    /// Whether NULL can stand for the first key of a row that is rejected.
+    #[inline]
+    pub(crate) fn rejects_null(&self) -> bool {
+        !self.order.nulls_first && !self.value.is_null()
     }
 }
 

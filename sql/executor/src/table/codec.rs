@@ -229,6 +229,12 @@ impl ColumnDecoder {
         }
     }
 
+    /// The column's type and its bytes, if the row itself holds them as they are.
+    #[inline]
+    pub(crate) fn stored<'r>(&self, reader: &RowReader<'r>) -> Option<(DataType, &'r [u8])> {
+        if let Ok(Field::Value(bytes)) = reader.field(self.column) { Some((self.data_type, bytes)) } else { None }
+    }
+
     #[cold]
     fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
         decode_shaped(self.data_type, self.shape.as_deref(), &out_of_line::read(self.out_of_line, stored, statement)?)

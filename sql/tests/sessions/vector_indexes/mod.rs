@@ -1,5 +1,6 @@
 //! Vector indexes over generated rows. The same query with `enable_indexscan = off` gives the exact answer.
 
+mod exact;
 mod searches;
 mod upkeep;
 

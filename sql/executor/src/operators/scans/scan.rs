@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyRange};
+use alluvium_base::store::{Cursor, Direction, KeyRange, RangeBatch};
 use alluvium_planner::plan::ScanOutput;
+use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_types::{Datum, Row};
 
 use crate::operators::{Factory, Need, Operator, passes};
@@ -54,6 +55,12 @@ impl RowOutput {
         Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
     }
 
+    /// Whether long values are read ahead for every row.
+    #[inline]
+    pub(crate) fn reads_long_values(&self) -> bool {
+        !self.long_columns.is_empty()
+    }
+
     /// Reads ahead what the output needs of rows.
     pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
         let (statement, batch_pages) = (cx.statement(), cx.exec().store.batch_pages());
@@ -84,6 +91,11 @@ impl RowOutput {
             })?);
         }
         Ok(())
+    }
+
+    /// Whether it has no filter, and the stored keys have the order of the table.
+    fn is_plain(&self) -> bool {
+        self.filter.is_none() && !self.access.table().may_have_long_keys()
     }
 
     /// Number of output columns.
@@ -148,7 +160,13 @@ impl RowOutput {
                     return Ok(true);
                 }
             }
-            Need::Row | Need::UpTo(..) => {}
+            Need::Within(column, within)
+                if let Some((_, decoder)) = self.late.iter().find(|(at, _)| start + at == column)
+                    && decoder.stored(&reader).is_some_and(|(of, stored)| within.rejects(of, stored)) =>
+            {
+                return Ok(true);
+            }
+            Need::Row | Need::UpTo(..) | Need::Within(..) => {}
         }
         for (at, decoder) in self.late.iter().filter(|(at, _)| decoded != Some(*at)) {
             out[start + at] = decoder.read(&reader, cx.statement())?;
@@ -170,12 +188,21 @@ pub(crate) struct SeqScanCode {
 struct SeqScan {
     code: Arc<SeqScanCode>,
     cursor: Option<Box<dyn Cursor>>,
+    /// The cursor is on a row, and may give way to one that prefetches whole rows.
+    may_switch: bool,
+    has_switched: bool,
     window: Window,
 }
 
 impl Factory for SeqScanCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(SeqScan { window: Window::new(self.is_limited), code: self, cursor: None })
+        Box::new(SeqScan {
+            window: Window::new(self.is_limited),
+            code: self,
+            cursor: None,
+            may_switch: false,
+            has_switched: false,
+        })
     }
 }
 
@@ -190,10 +217,18 @@ impl Operator for SeqScan {
             Some(cursor) => cursor,
             empty => empty.insert(scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx)?),
         };
+        // The sort will read the vector of every further row, so the scan would mostly wait for memory.
+        if std::mem::take(&mut self.may_switch) && matches!(need, Need::Within(..)) && output.is_plain() {
+            let mut rest = RangeBatch::default();
+            rest.push_range(&[cursor.key(), &[0]].concat(), &[u8::MAX; MAX_KEY_BYTES + 1]);
+            *cursor = cx.statement().scan_ranges(output.access.tree(), &Arc::new(rest))?;
+            self.has_switched = true;
+        }
         while cursor.advance()? {
             cx.poll()?;
             output.pass(&**cursor, &mut self.window, cx)?;
             if output.put(cursor.key(), cursor.value(), need, cx, out)? {
+                self.may_switch = !self.has_switched;
                 return Ok(true);
             }
         }

@@ -8,18 +8,16 @@
 //! | within `work_mem` | cells are probed, and postings of other rows are passed over |
 //! | more | cells are probed, and the filter removes the other rows |
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::KeyBatch;
+use alluvium_base::store::{Cursor, KeyBatch, RangeBatch};
 use alluvium_planner::plan::Probed;
 use alluvium_types::Row;
 use alluvium_vector::{KeySet, Query, Search, VectorIndex};
 
 use super::index_scan::Searched;
 use super::key_prefixes::KeyPrefixes;
-use super::row_lookups::Finder;
 use super::row_search::RowSearchCode;
 use super::scan::{RowOutput, SeqScanCode};
 use crate::operators::{Factory, Need, Operator};
@@ -58,13 +56,27 @@ enum Source {
     Ended,
 }
 
+/// The rows of the present round, in the order of their keys.
+struct Round {
+    keys: Arc<RangeBatch>,
+    /// It passes over the keys of deleted rows, whose postings stay until a step has read their pending entries.
+    rows: Box<dyn Cursor>,
+    /// The number of rows that have been read.
+    read: usize,
+}
+
+/// At least the keys of the rows that pass the filter.
+enum FilterKeys {
+    /// At most [`MAX_EXACT_KEYS`], ascending.
+    Few(RangeBatch),
+    Many(KeySet),
+}
+
 struct VectorScan {
     code: Arc<VectorScanCode>,
     source: Source,
-    /// The keys of the present round that have not been read.
-    round: VecDeque<Vec<u8>>,
+    round: Option<Round>,
     window: Window,
-    rows: Finder,
     /// The memory of the filter's keys.
     memory: Reservation,
     probed: Probed,
@@ -75,9 +87,8 @@ impl Factory for VectorScanCode {
         Box::new(VectorScan {
             code: self,
             source: Source::Unstarted,
-            round: VecDeque::new(),
+            round: None,
             window: Window::new(false),
-            rows: Finder::default(),
             memory: cx.work_memory(),
             probed: Probed::default(),
         })
@@ -89,13 +100,15 @@ impl VectorScan {
     fn start(&mut self, cx: &Context) -> Result<Source> {
         let code = Arc::clone(&self.code);
         let output = &code.table.output;
-        let keys = self.filter_keys(&code, output, cx)?;
-        if let Some(keys) = keys.as_ref().filter(|keys| keys.len() <= MAX_EXACT_KEYS) {
-            self.round = keys.iter().map(<[u8]>::to_vec).collect();
-            self.round.make_contiguous().sort_unstable();
-            self.probed.exact_searches = 1;
-            return Ok(Source::Ended);
-        }
+        let keys = match self.filter_keys(&code, output, cx)? {
+            Some(FilterKeys::Few(keys)) => {
+                self.begin_round(keys, cx)?;
+                self.probed.exact_searches = 1;
+                return Ok(Source::Ended);
+            }
+            Some(FilterKeys::Many(keys)) => Some(keys),
+            None => None,
+        };
         let vector = elements_of(&code.query.eval(&[], cx)?)?;
         let prefixes = KeyPrefixes::all(&code.prefix, MAX_PREFIXES, &output.access, cx)?;
         let Some(prefixes) = prefixes.filter(|_| vector.is_some()) else {
@@ -115,57 +128,73 @@ impl VectorScan {
         Ok(Source::Cells(Box::new(Search::new(&code.cells, query).within(radius))))
     }
 
-    /// At least the keys of the rows that pass the filter; `None` if no index gives them, or they exceed the memory.
-    fn filter_keys(&mut self, code: &VectorScanCode, output: &RowOutput, cx: &Context) -> Result<Option<KeySet>> {
+    /// `None` if no index gives the keys, or they exceed the memory.
+    fn filter_keys(&mut self, code: &VectorScanCode, output: &RowOutput, cx: &Context) -> Result<Option<FilterKeys>> {
         let Some(search) = &code.keys else { return Ok(None) };
         let most = (cx.exec().work_mem_bytes / KEY_BYTES).max(MAX_EXACT_KEYS);
         let Some(mut found) = search.open(output, most, cx)? else { return Ok(None) };
-        let mut keys = KeySet::default();
+        let (mut few, mut many) = (RangeBatch::default(), KeySet::default());
         while let Some(key) = found.next_key(cx.statement())? {
             cx.poll()?;
-            if !self.memory.try_grow(key.len() + KEY_BYTES) && keys.len() > MAX_EXACT_KEYS {
+            let fits = self.memory.try_grow(key.len() + KEY_BYTES);
+            if many.is_empty() && few.len() < MAX_EXACT_KEYS {
+                few.push_key(key);
+                continue;
+            }
+            if !fits {
                 self.memory.release();
                 return Ok(None);
             }
-            keys.insert(key);
+            std::mem::take(&mut few).iter().for_each(|(key, _)| _ = many.insert(key));
+            many.insert(key);
         }
-        self.probed.filter_keys = keys.len() as u64;
-        Ok(Some(keys))
+        self.probed.filter_keys = (few.len() + many.len()) as u64;
+        Ok(Some(if many.is_empty() { FilterKeys::Few(few) } else { FilterKeys::Many(many) }))
+    }
+
+    fn begin_round(&mut self, keys: RangeBatch, cx: &Context) -> Result<()> {
+        let keys = Arc::new(keys);
+        let rows = cx.statement().scan_ranges(self.code.table.output.access.tree(), &keys)?;
+        self.round = Some(Round { keys, rows, read: 0 });
+        Ok(())
     }
 
     /// Replaces `out` by the next row of the present round that passes the filter; false at its end.
     fn next_of_round(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
-        let output = &self.code.table.output;
-        let tree = output.access.tree();
-        while !self.round.is_empty() {
+        let (Some(Round { keys, rows, read }), output) = (&mut self.round, &self.code.table.output) else {
+            return Ok(false);
+        };
+        while rows.advance()? {
             cx.poll()?;
-            if let Some(rows) = self.window.advance(&*cx.exec().store) {
+            // The cursor loads the rows themselves.
+            if output.reads_long_values()
+                && let Some(count) = self.window.advance(&*cx.exec().store)
+            {
                 let mut batch = KeyBatch::default();
-                self.round.iter().take(rows).for_each(|key| batch.push(tree, key));
+                (*read..keys.len()).take(count).for_each(|at| batch.push(output.access.tree(), keys.get(at).0));
                 self.window.cover(output.loader(cx).load_rows(&batch)?);
             }
-            let key = self.round.pop_front().expect("the round is not empty");
-            // The postings of a deleted row stay until a step has read its pending entry.
-            if let Some(value) = self.rows.find(tree, &key, cx)?
-                && output.put(&key, value, need, cx, out)?
-            {
+            *read += 1;
+            if output.put(rows.key(), rows.value(), need, cx, out)? {
                 return Ok(true);
             }
         }
+        self.round = None;
         Ok(false)
     }
 
     /// Takes the next round of the cells, or ends the search.
     fn next_round(&mut self, mut search: Box<Search>, cx: &Context) -> Result<Source> {
         let waits = cx.exec().store.page_reads().waits();
-        let Some(keys) = search.next_round(cx.statement(), cx.sort_bound.get().distance)? else {
+        let Some(mut keys) = search.next_round(cx.statement(), cx.sort_bound.get().distance)? else {
             let figures = search.figures();
             (self.probed.cells, self.probed.postings) = (figures.cells, figures.postings);
             (self.probed.pending, self.probed.exact_searches) = (figures.pending, figures.table_scans);
             return Ok(Source::Ended);
         };
         self.window.renew(waits);
-        self.round = keys.into();
+        keys.sort_unstable();
+        self.begin_round(keys.iter().collect(), cx)?;
         Ok(Source::Cells(search))
     }
 }

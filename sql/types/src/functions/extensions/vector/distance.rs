@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 use fearless_simd::Level;
 
-use super::dense::Dense;
+use super::dense::{Dense, Precision};
 use super::errors::{check_same_dimensions, invalid_data};
 use super::kernels::{self, AbsoluteDifferences, Products, ProductsAndSquares, SquaredDifferences, Terms};
 use super::sparse::{self, Sparse};
@@ -55,42 +55,81 @@ impl Metric {
     /// The result of its operator for two values of one type. 22000 if their dimensions differ, and an internal error if the
     /// operator does not take the type.
     pub fn distance(self, a: &Datum, b: &Datum) -> Result<f64> {
-        Ok(match self {
-            Self::L2 => squared_distance(a, b)?.sqrt(),
-            Self::InnerProduct => -inner_product(a, b)?,
-            Self::Cosine => {
-                let [product, left, right] = sums::<ProductsAndSquares, 3>(a, b)?;
-                1.0 - (product / (left * right).sqrt()).clamp(-1.0, 1.0)
-            }
-            Self::L1 => sums::<AbsoluteDifferences, 1>(a, b)?[0],
-            Self::Hamming => count_bits(a, b, |a, b| a ^ b)?,
-            Self::Jaccard => match count_bits(a, b, |a, b| a & b)? {
+        match self {
+            Self::Hamming => count_bits(a, b, |a, b| a ^ b),
+            Self::Jaccard => Ok(match count_bits(a, b, |a, b| a & b)? {
                 0.0 => 1.0,
                 both => 1.0 - both / count_bits(a, b, |a, b| a | b)?,
-            },
+            }),
+            _ => self.of_pair(Pair::of(a, b)?).ok_or_else(|| unexpected(a)),
+        }
+    }
+
+    /// [`Metric::distance`] between a value and the stored form of another, of type `of`, to the same bits and in either order. `None`
+    /// unless both are of type `vector`, or both of type `halfvec`, with the same dimensions.
+    #[inline]
+    pub fn distance_to_stored(self, value: &Datum, of: DataType, stored: &[u8]) -> Option<f64> {
+        let Datum::Extension(own) = value else { return None };
+        let precision = match of.base {
+            _ if of.array || of.base != own.of.info.base || stored.len() != own.bytes.len() => return None,
+            BaseType::Vector => Precision::Single,
+            BaseType::Halfvec => Precision::Half,
+            _ => return None,
+        };
+        self.of_pair(Pair::Dense(precision.view(stored), precision.view(&own.bytes)))
+    }
+
+    /// `None` for the metrics of bit strings.
+    fn of_pair(self, pair: Pair<'_>) -> Option<f64> {
+        Some(match self {
+            Self::L2 => pair.sums::<SquaredDifferences, 1>()[0].sqrt(),
+            Self::InnerProduct => -pair.sums::<Products, 1>()[0],
+            Self::Cosine => {
+                let [product, left, right] = pair.sums::<ProductsAndSquares, 3>();
+                1.0 - (product / (left * right).sqrt()).clamp(-1.0, 1.0)
+            }
+            Self::L1 => pair.sums::<AbsoluteDifferences, 1>()[0],
+            Self::Hamming | Self::Jaccard => return None,
         })
     }
 }
 
 pub(super) fn squared_distance(a: &Datum, b: &Datum) -> Result<f64> {
-    Ok(sums::<SquaredDifferences, 1>(a, b)?[0])
+    Ok(Pair::of(a, b)?.sums::<SquaredDifferences, 1>()[0])
 }
 
 pub(super) fn inner_product(a: &Datum, b: &Datum) -> Result<f64> {
-    Ok(sums::<Products, 1>(a, b)?[0])
+    Ok(Pair::of(a, b)?.sums::<Products, 1>()[0])
 }
 
-fn sums<F: Terms<N>, const N: usize>(a: &Datum, b: &Datum) -> Result<[f64; N]> {
-    if let Some((a, b)) = Sparse::of(a).zip(Sparse::of(b)) {
-        check_same_dimensions(sparse::NAME, a.dimensions(), b.dimensions())?;
-        return Ok(kernels::add_each::<F, N>([0.0; N], a.zip(b)).map(f64::from));
+/// Two vectors of the same type and dimensions.
+enum Pair<'a> {
+    Dense(Dense<'a>, Dense<'a>),
+    Sparse(Sparse<'a>, Sparse<'a>),
+}
+
+impl<'a> Pair<'a> {
+    fn of(a: &'a Datum, b: &'a Datum) -> Result<Self> {
+        if let Some((a, b)) = Sparse::of(a).zip(Sparse::of(b)) {
+            check_same_dimensions(sparse::NAME, a.dimensions(), b.dimensions())?;
+            return Ok(Self::Sparse(a, b));
+        }
+        let (left, right) = (Dense::of(a)?, Dense::of(b)?);
+        if left.precision != right.precision {
+            return Err(unexpected(b));
+        }
+        check_same_dimensions(left.precision.name(), left.dimensions(), right.dimensions())?;
+        Ok(Self::Dense(left, right))
     }
-    let (left, right) = (Dense::of(a)?, Dense::of(b)?);
-    if left.precision != right.precision {
-        return Err(unexpected(b));
+
+    #[inline]
+    fn sums<F: Terms<N>, const N: usize>(self) -> [f64; N] {
+        let sums = match self {
+            Self::Dense(a, b) => kernels::sums::<F, N>(Level::new(), a, b),
+            Self::Sparse(a, b) => kernels::add_each::<F, N>([0.0; N], a.zip(b)),
+        };
+        sums.map(f64::from)
     }
-    check_same_dimensions(left.precision.name(), left.dimensions(), right.dimensions())?;
-    Ok(kernels::sums::<F, N>(Level::new(), left, right).map(f64::from))
 }
 
 /// The number of bits that are set in a combination of two strings.
