@@ -33,9 +33,9 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = signatures! {
     "@>" (a: Cube, part: Cube) -> bool = contains(&a, &part);
     "<@" (part: Cube, a: Cube) -> bool = contains(&a, &part);
     "&&" (a: Cube, b: Cube) -> bool = !a.paired(&b).any(|[a, b]| a[0] > b[1] || a[1] < b[0]);
-    "<->" (a: Cube, b: Cube) -> f64 = a.paired(&b).map(gap).fold(0.0, |sum, gap| sum + gap * gap).sqrt();
-    "<#>" (a: Cube, b: Cube) -> f64 = a.paired(&b).map(gap).fold(0.0, |sum, gap| sum + gap);
-    "<=>" (a: Cube, b: Cube) -> f64 = a.paired(&b).map(gap).fold(0.0, f64::max);
+    "<->" (a: Cube, b: Cube) -> f64 = gaps(&a, &b).fold(0.0, |sum, gap| sum + gap * gap).sqrt();
+    "<#>" (a: Cube, b: Cube) -> f64 = gaps(&a, &b).fold(0.0, |sum, gap| sum + gap);
+    "<=>" (a: Cube, b: Cube) -> f64 = gaps(&a, &b).fold(0.0, f64::max);
 };
 
 /// The elements of an array without NULLs.
@@ -104,7 +104,8 @@ fn subset(cube: &Cube, numbers: List<i32>) -> Result<Cube> {
 fn enlarged(cube: &Cube, radius: f64, dimensions: i32) -> Cube {
     let wanted = if radius > 0.0 { dimensions.clamp(0, MAX_DIMENSIONS as i32) as usize } else { 0 };
     Cube::between((0..cube.axes.len().max(wanted)).map(|axis| {
-        let [low, high] = cube.bounds(axis);
+        let [first, second] = cube.corners(axis);
+        let [low, high] = if first >= second { [second, first] } else { [first, second] };
         let [low, high] = [low - radius, high + radius];
         if low > high { [(low + high) / 2.0; 2] } else { [low, high] }
     }))
@@ -112,7 +113,12 @@ fn enlarged(cube: &Cube, radius: f64, dimensions: i32) -> Cube {
 
 /// The cube whose bounds are chosen from those of two others.
 fn combined(a: &Cube, b: &Cube, low: fn(f64, f64) -> f64, high: fn(f64, f64) -> f64) -> Cube {
-    Cube::between(a.paired(b).map(|[a, b]| [low(a[0], b[0]), high(a[1], b[1])]))
+    // The order of the operands decides whether NaN is chosen.
+    let (longer, shorter) = if a.axes.len() < b.axes.len() { (b, a) } else { (a, b) };
+    Cube::between(longer.paired(shorter).enumerate().map(|(axis, [a, b])| {
+        let [a, b] = if axis < shorter.axes.len() { [a, b] } else { [b, a] };
+        [low(a[0], b[0]), high(a[1], b[1])]
+    }))
 }
 
 /// A coordinate by its position: those of the first corner come first.
@@ -133,6 +139,12 @@ fn bound(cube: &Cube, number: i32) -> Result<f64> {
 /// Axes that only the outer cube has do not count.
 fn contains(outer: &Cube, part: &Cube) -> bool {
     !outer.paired(part).take(part.axes.len()).any(|[outer, part]| outer[0] > part[0] || outer[1] < part[1])
+}
+
+/// The distance on each axis. It is 0 where a coordinate is NaN.
+fn gaps<'a>(a: &'a Cube, b: &'a Cube) -> impl Iterator<Item = f64> + 'a {
+    let has_nan = move |axis: usize| a.corners(axis).into_iter().chain(b.corners(axis)).any(f64::is_nan);
+    a.paired(b).enumerate().map(move |(axis, bounds)| if has_nan(axis) { 0.0 } else { gap(bounds) })
 }
 
 /// The distance of two intervals.

@@ -63,9 +63,14 @@ impl Cube {
             .then(|| Self { axes: (0..count).map(axis).collect(), is_point })
     }
 
+    /// The coordinates of the first and the second corner on an axis.
+    pub(super) fn corners(&self, axis: usize) -> [f64; 2] {
+        self.axes.get(axis).copied().unwrap_or_default()
+    }
+
     /// The least and the greatest coordinate on an axis.
     pub(super) fn bounds(&self, axis: usize) -> [f64; 2] {
-        let [first, second] = self.axes.get(axis).copied().unwrap_or_default();
+        let [first, second] = self.corners(axis);
         [least(first, second), greatest(first, second)]
     }
 
