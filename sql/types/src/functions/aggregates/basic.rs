@@ -227,9 +227,6 @@ struct Extreme {
 impl AggregateState for Extreme {
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         let value = &args[0];
-        if let (Datum::Array(array), Datum::Array(_)) = (value, &self.best) {
-            array.require_order()?;
-        }
         // Of equal values the last, which matters where they look different: 0 and -0, 1.0 and 1.00. For char(n) the first.
         let replaces = |order: Ordering| order == self.wanted || order.is_eq() && !matches!(value, Datum::Bpchar(_));
         if !value.is_null() && (self.best.is_null() || replaces(value.compare(&self.best))) {
