@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
 use crate::suspension::Suspension;
+use crate::usage::Usage;
 pub use crate::wait::Wait;
 
 /// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
@@ -70,6 +71,8 @@ pub struct Interrupt {
     is_overdue: AtomicBool,
     /// The state of lock waits that take no thread.
     pub suspension: Suspension,
+    /// The session's counters of reads and writes.
+    pub usage: Usage,
 }
 
 impl Default for Interrupt {
@@ -89,6 +92,7 @@ impl Default for Interrupt {
             overdue_handler: OnceLock::new(),
             is_overdue: AtomicBool::new(false),
             suspension: Suspension::default(),
+            usage: Usage::default(),
         }
     }
 }

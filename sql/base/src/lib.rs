@@ -37,4 +37,5 @@ pub mod supervision;
 pub mod suspension;
 pub mod testing;
 pub mod tree_counters;
+pub mod usage;
 mod wait;

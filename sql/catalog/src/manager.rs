@@ -271,6 +271,11 @@ impl CatalogManager {
         }
     }
 
+    /// The catalog of a database that was read last, however old it is.
+    pub fn last_read(&self, database: Oid) -> Option<Arc<Catalog>> {
+        self.cached.read(|cached| cached.get(&database).cloned())
+    }
+
     /// The version of a database's catalog, if [`CatalogManager::committed`] would return it without reading.
     pub fn version_at_hand(&self, database: Oid) -> Option<u64> {
         let required = self.required_version(self.store.catalog_version());

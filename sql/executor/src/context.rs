@@ -18,6 +18,7 @@ use super::operators::{Counters, CteState, MemoizeCache, SortBound};
 use super::row_writer::postponed::PostponedRows;
 use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext, Written};
+use crate::tally::Tally;
 
 /// How many places of each kind a compiled plan has.
 #[derive(Clone, Debug, Default)]
@@ -84,6 +85,7 @@ pub(crate) struct Context {
     pub(super) rows_affected: Cell<u64>,
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) counters: Counters,
+    pub(super) tally: Tally,
     /// The bound of the innermost sort that is reading from vector scans.
     pub(super) sort_bound: Cell<SortBound>,
     pub(super) references: References,
@@ -112,6 +114,7 @@ impl Context {
         Self {
             charged: RefCell::default(),
             eval: Arc::clone(&exec.eval),
+            tally: Tally::new(exec.statement.interrupt()),
             exec: Some(exec),
             operands: RefCell::default(),
             outer: RefCell::new(Vec::new()),
@@ -141,6 +144,7 @@ impl Context {
     pub(super) fn detached(eval: &Arc<EvalContext>, shape: &Shape) -> Self {
         Self {
             eval: Arc::clone(eval),
+            tally: Tally::default(),
             exec: None,
             operands: RefCell::default(),
             outer: RefCell::default(),
@@ -219,7 +223,10 @@ impl Context {
     pub(crate) fn spend(&self) -> Result<()> {
         match self.allowance.get() {
             u32::MAX => Ok(()),
-            0 => Err(SqlError::beyond_allowance()),
+            0 => {
+                self.tally.void();
+                Err(SqlError::beyond_allowance())
+            }
             rows => {
                 self.allowance.set(rows - 1);
                 Ok(())

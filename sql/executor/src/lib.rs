@@ -50,6 +50,8 @@
 //! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
 //! - Operators read ahead only after a cache miss, and only inputs without side effects
 //!   (`sql/executor/src/read_ahead.rs`).
+//! - Every search of an index counts in the execution's `Tally`, or in a `Meter`. An index without counts may be dropped as unused
+//!   (`sql/executor/src/tally.rs`).
 //! - **Absent:** DDL and sessions; rules.
 
 // Tests may read clocks, sleep and draw at random.
@@ -70,6 +72,7 @@ mod runner;
 mod scroll;
 mod spill;
 pub mod table;
+mod tally;
 mod trigger;
 
 #[cfg(test)]
@@ -239,6 +242,7 @@ impl Execution {
     pub fn restart(&mut self) -> Result<()> {
         let statement = self.owned.as_mut().expect("the execution owns its statement");
         statement.restart()?;
+        self.context.tally.void();
         let exec = ExecContext { statement: statement.handle(), ..self.context.exec().clone() };
         let context = Box::new(Context::new(exec, &self.prepared.shape, false));
         self.root = self.prepared.root.open(&context);

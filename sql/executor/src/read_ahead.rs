@@ -172,12 +172,25 @@ impl RowLoader<'_> {
         direction: Direction,
         most_rows: usize,
     ) -> Result<usize> {
+        let (rows, covered) = self.load_entries(index, ranges, direction, most_rows)?;
+        self.load_rows(&rows)?;
+        Ok(covered)
+    }
+
+    /// The first half of [`RowLoader::load_searches`]: loads the entries, and also returns the keys of the rows that are still to load.
+    pub(crate) fn load_entries(
+        &self,
+        index: Option<&IndexAccess>,
+        ranges: &[Option<KeyRange>],
+        direction: Direction,
+        most_rows: usize,
+    ) -> Result<(KeyBatch, usize)> {
         let tree = index.map_or(self.access.tree(), IndexAccess::tree);
         let mut ends = KeyBatch::default();
         ranges.iter().flatten().for_each(|range| ends.push_ends(tree, range));
         self.statement.load(&ends)?;
         if most_rows == 0 || index.is_none() && self.long_columns.is_empty() {
-            return Ok(ranges.len());
+            return Ok((KeyBatch::default(), ranges.len()));
         }
         let (mut rows, mut covered) = (KeyBatch::default(), 0);
         for range in ranges {
@@ -193,8 +206,7 @@ impl RowLoader<'_> {
             }
             covered += 1;
         }
-        self.load_rows(&rows)?;
-        Ok(covered)
+        Ok((rows, covered))
     }
 
     /// Loads rows by their keys. Returns the number of rows, from the first on, whose long values fit into one batch.

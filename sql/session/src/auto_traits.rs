@@ -33,6 +33,7 @@ const _: fn(&Server) = check_fields!(
     started_us,
     plans,
     statements,
+    usage,
     exported_snapshots,
     copies,
     stores,

@@ -8,7 +8,6 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, Signature};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
-use alluvium_planner::StatementKind;
 use alluvium_settings::{SettingRole, Settings};
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
@@ -16,6 +15,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
+use super::monitoring::usage::Source;
 use super::notifications::{Announcements, Inbox};
 use super::statements::plan_dependencies::{PlanEnvironment, PlanningReads};
 use super::transactions::advisory::AdvisoryLocks;
@@ -60,8 +60,8 @@ pub struct SessionContext {
     pub(super) call_stack: alluvium_plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::cursors::open_cursors::Cursors,
-    /// Rows that the session has inserted, updated and deleted. Only its own thread writes these.
-    written_rows: [AtomicU64; 3],
+    /// The session as the server's usage counters know it.
+    pub(super) usage: Arc<Source>,
     /// The statements that PREPARE has made, by name.
     pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::statements::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
@@ -143,8 +143,10 @@ impl SessionContext {
         activity: Arc<SessionActivity>,
         login_role: SettingRole,
         database: &alluvium_catalog::Database,
+        is_client: bool,
         own: Weak<SessionContext>,
     ) -> Self {
+        let spill_space = server.new_spill_space();
         let (database, lock_space) = (database.oid, database.lock_space());
         let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
         let environment =
@@ -157,7 +159,7 @@ impl SessionContext {
             planning: Mutex::default(),
             listed: Mutex::default(),
             sql_statements: Mutex::default(),
-            written_rows: Default::default(),
+            usage: Source::new(database, is_client, &activity.interrupt, &spill_space),
             cursors: Default::default(),
             instances: Default::default(),
             call_stack: Default::default(),
@@ -179,7 +181,7 @@ impl SessionContext {
             interrupt: activity.interrupt.clone(),
             temporary: TemporaryObjects::new(activity.process),
             is_in_ddl: AtomicBool::new(false),
-            spill_space: server.new_spill_space(),
+            spill_space,
             server,
             settings: Mutex::new(settings),
             activity,
@@ -285,23 +287,12 @@ impl SessionContext {
             *self.announcements.lock() = Announcements::default();
         }
         self.end_settings(committed);
+        self.end_counting();
         let mut now = self.activity.now.lock();
         now.transaction_started_us = None;
         let counts = &mut now.transactions;
         *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
-        counts.written_rows = self.written_rows.each_ref().map(|rows| rows.load(Ordering::Relaxed));
         changes
-    }
-
-    /// Counts the rows that a statement has written, for `pg_stat_database`.
-    pub(super) fn count_written(&self, kind: StatementKind, rows: u64) {
-        let counter = match kind {
-            StatementKind::Insert => &self.written_rows[0],
-            StatementKind::Update => &self.written_rows[1],
-            StatementKind::Delete => &self.written_rows[2],
-            StatementKind::Select | StatementKind::Merge => return,
-        };
-        counter.store(counter.load(Ordering::Relaxed) + rows, Ordering::Relaxed);
     }
 
     /// Keeps or undoes the settings of a transaction, or of a group of statements that needed none.

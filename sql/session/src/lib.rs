@@ -129,6 +129,7 @@ pub struct Server {
     /// Statements that come again, with their plans.
     plans: statements::plan_cache::PlanCache,
     statements: StatementStatistics,
+    usage: monitoring::usage::UsageStatistics,
     exported_snapshots: transactions::snapshots::ExportedSnapshots,
     copies: copy::progress::RunningCopies,
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
@@ -164,6 +165,7 @@ impl Server {
             started_us: clock(),
             plans: statements::plan_cache::PlanCache::default(),
             statements: StatementStatistics::default(),
+            usage: Default::default(),
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
             copies: Default::default(),
@@ -302,6 +304,7 @@ impl Session {
         self.context.server.subscription_monitors.end_holds(self.context.activity.process);
         self.context.unlock_all();
         self.context.stop_listening_to_all();
+        self.context.server.usage.leave(&self.context.usage, &self.context.server.catalogs);
         self.context.server.activity.leave(self.context.activity.process);
     }
 

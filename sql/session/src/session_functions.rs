@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_PREFIX};
 use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
@@ -124,6 +125,11 @@ impl SessionFunctions for SessionContext {
                 self.server.statements.reset([id(0), id(1), id(2)]);
                 Ok(Datum::Null)
             }
+            (F::PgStatReset | F::PgStatResetShared | F::PgStatResetSingleTableCounters, _) => {
+                self.reset_usage(function, args)
+            }
+            // The counts of every transaction are visible when it has ended, so there is nothing to force.
+            (F::PgStatClearSnapshot | F::PgStatForceNextFlush, []) => Ok(self.clear_usage_snapshot()),
             (F::AlluviumForgetFile, [Datum::Oid(table), Datum::Text(url)]) => {
                 self.forget_file(*table, url).map(Datum::Bool)
             }
@@ -621,13 +627,16 @@ impl SystemInformation for SessionContext {
         self.server.statements.all()
     }
 
-    fn transactions(&self, database: u32) -> Option<(i64, i64)> {
-        let counts = self.server.activity.transactions(database);
-        Some((counts.committed as i64, counts.rolled_back as i64))
+    fn relation_usage(&self, relation: u32) -> Counters {
+        self.usage_of_relation(relation)
     }
 
-    fn written_rows(&self, database: u32) -> [i64; 3] {
-        self.server.activity.transactions(database).written_rows.map(u64::cast_signed)
+    fn database_usage(&self, database: u32) -> DatabaseUsage {
+        self.usage_of_database(database)
+    }
+
+    fn io_usage(&self) -> IoUsage {
+        self.usage_of_pages()
     }
 
     fn setting(&self, name: &str) -> Result<String> {

@@ -80,7 +80,7 @@ pub const LIMITED: &[Definition] = &[
     ),
     limited("timezone_abbreviations", Kind::Text, &["Default"], "There is one set of time zone abbreviations."),
     superuser(limited("track_activities", Kind::Bool, &["on"], "Running statements are shown in pg_stat_activity.")),
-    superuser(limited("track_counts", Kind::Bool, &["on"], "Transactions are counted in pg_stat_database.")),
+    superuser(limited("track_counts", Kind::Bool, &["on"], "The use of tables, indexes and databases is counted.")),
     superuser(limited(
         "track_functions",
         Kind::Enum(&["none", "pl", "all"]),

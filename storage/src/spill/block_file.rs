@@ -31,6 +31,7 @@ impl BlockFile {
         let path = space.directory().join(format!("spill-{}-{number}.tmp", std::process::id()));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         std::fs::remove_file(&path)?;
+        space.count_file();
         Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0) }))
     }
 

@@ -23,7 +23,15 @@ enum Bound {
 pub struct SpillSpace {
     directory: Arc<Path>,
     bound: Bound,
-    used_bytes: Arc<AtomicU64>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    used_bytes: AtomicU64,
+    /// Since the last [`SpillSpace::take_written`].
+    files: AtomicU64,
+    written_bytes: AtomicU64,
 }
 
 impl SpillSpace {
@@ -45,18 +53,27 @@ impl SpillSpace {
     }
 
     fn bounded(directory: PathBuf, bound: Bound) -> Arc<Self> {
-        Arc::new(Self { directory: directory.into(), bound, used_bytes: Arc::default() })
+        Arc::new(Self { directory: directory.into(), bound, counts: Arc::default() })
     }
 
     /// The same space with `limit_bytes` in place of its bound. The files of both count against either.
     pub fn with_limit(&self, limit_bytes: u64) -> Arc<Self> {
-        let (directory, used_bytes) = (Arc::clone(&self.directory), Arc::clone(&self.used_bytes));
-        Arc::new(Self { directory, bound: Bound::Bytes(limit_bytes), used_bytes })
+        let (directory, counts) = (Arc::clone(&self.directory), Arc::clone(&self.counts));
+        Arc::new(Self { directory, bound: Bound::Bytes(limit_bytes), counts })
     }
 
     /// Bytes that its files hold now.
     pub fn used_bytes(&self) -> u64 {
-        self.used_bytes.load(Ordering::Relaxed)
+        self.counts.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The number of files that have been made since the last call, and the bytes that have been written.
+    pub fn take_written(&self) -> (u64, u64) {
+        (self.counts.files.swap(0, Ordering::Relaxed), self.counts.written_bytes.swap(0, Ordering::Relaxed))
+    }
+
+    pub(super) fn count_file(&self) {
+        self.counts.files.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -66,7 +83,7 @@ impl SpillSpace {
     /// Counts bytes that are about to be written, if the bound allows them.
     pub(super) fn take(&self, bytes: u64) -> Result<(), SpillError> {
         USED_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        let before = self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.counts.used_bytes.fetch_add(bytes, Ordering::Relaxed);
         let used_bytes = before + bytes;
         let refusal = match self.bound {
             Bound::Bytes(limit_bytes) => (used_bytes > limit_bytes).then_some(SpillError::Limit { limit_bytes }),
@@ -76,14 +93,17 @@ impl SpillSpace {
                 .filter(|free_bytes| used_bytes > *free_bytes)
                 .map(|free_bytes| SpillError::Share { used_bytes, free_bytes }),
         };
-        let Some(refusal) = refusal else { return Ok(()) };
+        let Some(refusal) = refusal else {
+            self.counts.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+            return Ok(());
+        };
         self.give_back(bytes);
         REFUSALS.fetch_add(1, Ordering::Relaxed);
         Err(refusal)
     }
 
     pub(super) fn give_back(&self, bytes: u64) {
-        self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.counts.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
         USED_BYTES.fetch_sub(bytes, Ordering::Relaxed);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::Table;
 use alluvium_planner::plan::{Expr, Node, Plan, ScanOutput};
 use alluvium_types::BaseType;
@@ -125,6 +126,8 @@ impl Translator<'_> {
             }
             Source::Tables { tables, context, waits, .. } => {
                 let copy = tables.get(table, &columns.ids, (context, *waits))?;
+                let mut meter = Meter::of_scan(context.statement.interrupt(), AccessPath::of_table(table.oid));
+                meter.counters[Counter::Returned] = copy.rows() as u64;
                 self.scan_copy(plan, &copy, &columns, filter.as_ref(), piece)?
             }
         };

@@ -1,4 +1,4 @@
-//! Page reads by tier, counted for each thread and for the whole cache.
+//! Page reads by tier, counted for each thread, for its session and for the whole cache.
 //!
 //! A statement's reads are the difference of its thread's counters. A hit costs one increment there, and only every
 //! [`HITS_PER_UPDATE`]th touches shared memory.
@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::page_reads::{PageReads, Tier};
+use alluvium_base::usage;
 
 const HITS_PER_UPDATE: u64 = 256;
 
@@ -41,6 +42,7 @@ pub(crate) fn thread_reads() -> PageReads {
 
 /// Charges pages that were fetched to the calling thread.
 pub(super) fn charge(tier: Tier, pages: u64) {
+    usage::count_reads(pages);
     READS.with(|reads| add(&reads.pages[tier as usize], pages));
 }
 
@@ -56,6 +58,7 @@ impl ReadTotals {
     /// Counts a page that was in memory.
     #[inline]
     pub(super) fn hit(&self) {
+        usage::count_hit();
         if READS.with(|reads| add(&reads.pages[Tier::Memory as usize], 1)).is_multiple_of(HITS_PER_UPDATE) {
             self.fetched(Tier::Memory, HITS_PER_UPDATE);
         }
@@ -70,6 +73,7 @@ impl ReadTotals {
     /// Counts a wait of the calling thread; without round trips, for the local disk.
     pub(super) fn waited(&self, round_trips: u64, time: Duration) {
         let wait_us = time.as_micros() as u64;
+        usage::count_read_wait(wait_us);
         READS.with(|reads| (add(&reads.round_trips, round_trips), add(&reads.wait_us, wait_us)));
         self.round_trips.fetch_add(round_trips, Ordering::Relaxed);
         self.wait_us.fetch_add(wait_us, Ordering::Relaxed);

@@ -543,7 +543,9 @@ impl LockTable {
             deadlines.next_check = match self.find_deadlock(name, waiter) {
                 Search::NoCycle => None,
                 Search::Again => Some(now + NEXT_DEADLOCK_CHECK),
-                Search::Deadlock(deadlock) => return give_up(deadlock),
+                Search::Deadlock(deadlock) => {
+                    return give_up(deadlock).inspect_err(|_| interrupt.usage.count_deadlock());
+                }
             };
         }
         Ok(false)

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Statement};
+use alluvium_base::usage::{Counter, Meter};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
@@ -28,11 +29,17 @@ pub struct RowKeys {
     key: Vec<u8>,
     /// A buffer for the least key after it.
     successor: Vec<u8>,
+    meter: Option<Box<Meter>>,
 }
 
 impl RowKeys {
     fn new(source: Source) -> Self {
-        Self { source, key: Vec::new(), successor: Vec::new() }
+        Self { source, key: Vec::new(), successor: Vec::new(), meter: None }
+    }
+
+    /// Counts the keys and the pages that are read from now on as those of an index.
+    pub fn metered(self, meter: Meter) -> Self {
+        Self { meter: Some(Box::new(meter)), ..self }
     }
 
     /// The keys that follow a prefix in the entries of an index. `has_lists` is [`crate::Index::has_posting_lists`].
@@ -85,10 +92,18 @@ impl RowKeys {
 
     /// Goes on to the first key that is not less than `target`, if there is one.
     fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<bool> {
-        let Self { source, key, .. } = self;
+        let Self { source, key, meter, .. } = self;
         if key.as_slice() >= target {
             return Ok(true);
         }
+        let Some(meter) = meter else { return Self::advance(source, key, target, statement) };
+        let is_found = meter.in_index(|| Self::advance(source, key, target, statement))?;
+        meter.counters[Counter::Returned] += u64::from(is_found);
+        Ok(is_found)
+    }
+
+    /// [`RowKeys::seek`] for a target beyond the current key.
+    fn advance(source: &mut Source, key: &mut Vec<u8>, target: &[u8], statement: &Statement) -> Result<bool> {
         match source {
             Source::Ended => return Ok(false),
             Source::Postings { entries, sought, prefix_len } => {

@@ -18,14 +18,6 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
     match (function, args) {
         (F::Acldefault, [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
-        // Deleted rows leave nothing behind.
-        (F::PgStatGetDeadTuples, [_]) => Ok(Datum::Int8(0)),
-        (F::PgStatGetLiveTuples, [Datum::Oid(oid)]) => {
-            let rows = catalog.table(*oid).and_then(|table| {
-                information.tree_rows(table.tree).or(table.statistics.as_ref().map(|statistics| statistics.rows))
-            });
-            Ok(Datum::Int8(rows.map_or(0, |rows| rows as i64)))
-        }
         // A relation is no file.
         (F::PgRelationFilepath, [_]) => Ok(Datum::Null),
         (F::PgRelationFilenode, [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
@@ -64,7 +56,8 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
             }
             other => size(other.map(|_| 0.0)),
         },
-        _ => Err(SqlError::unsupported(format!("function {function}() with {} arguments", args.len()))),
+        _ => super::usage::call(function, args, catalog, context)?
+            .ok_or_else(|| SqlError::unsupported(format!("function {function}() with {} arguments", args.len()))),
     }
 }
 

@@ -6,3 +6,4 @@ pub(crate) mod definition;
 pub mod identity;
 pub mod information_functions;
 pub(crate) mod privilege_functions;
+pub(crate) mod usage;

@@ -13,7 +13,13 @@ use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, func
 use crate::{Catalog, Database, Grant, Oid, Privilege, Relation};
 
 /// Built-in functions that PUBLIC may not execute.
-const RESTRICTED_FUNCTIONS: &[&str] = &["pg_reload_conf", "pg_stat_statements_reset"];
+const RESTRICTED_FUNCTIONS: &[&str] = &[
+    "pg_reload_conf",
+    "pg_stat_reset",
+    "pg_stat_reset_shared",
+    "pg_stat_reset_single_table_counters",
+    "pg_stat_statements_reset",
+];
 
 /// One privilege of a list such as `SELECT, INSERT WITH GRANT OPTION`.
 struct Asked {

@@ -64,6 +64,17 @@ impl Analyses {
         self.update(catalog, table.oid, |entry| entry.copy = Some(RowCopy { from: table.tree, written, to, rows }));
     }
 
+    /// Sets the numbers of runs to 0, for one table of a database or for all. The schedule of automatic ANALYZE stays as it is.
+    pub fn reset_counts(&self, database: Oid, table: Option<Oid>) {
+        let mut databases = self.0.lock();
+        let Some(tables) = databases.get_mut(&database) else { return };
+        let reset = |entry: &mut Entry| (entry.manual.count, entry.automatic.count) = (0, 0);
+        match table {
+            Some(table) => tables.get_mut(&table).into_iter().for_each(reset),
+            None => tables.values_mut().for_each(reset),
+        }
+    }
+
     /// The tree that a table's rows were copied from, or else its own.
     pub fn original_tree(&self, table: &Table, catalog: &Catalog) -> TreeId {
         copy_into(table, self.0.lock().get(&catalog.database_oid())).map_or(table.tree, |copy| copy.from)

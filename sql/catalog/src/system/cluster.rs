@@ -99,14 +99,6 @@ system_views! { "pg_catalog"
     12126 pg_timezone_names = pg_timezone_names {
         name: TEXT, abbrev: TEXT, utc_offset: INTERVAL, is_dst: BOOL
     }
-    12266 pg_stat_database = pg_stat_database {
-        datid: OID, datname: NAME, numbackends: INT4, xact_commit: INT8, xact_rollback: INT8, blks_read: INT8,
-        blks_hit: INT8, tup_returned: INT8, tup_fetched: INT8, tup_inserted: INT8, tup_updated: INT8,
-        tup_deleted: INT8, conflicts: INT8, temp_files: INT8, temp_bytes: INT8, deadlocks: INT8,
-        checksum_failures: INT8, checksum_last_failure: TIMESTAMPTZ, blk_read_time: FLOAT8, blk_write_time: FLOAT8,
-        session_time: FLOAT8, active_time: FLOAT8, idle_in_transaction_time: FLOAT8, sessions: INT8,
-        sessions_abandoned: INT8, sessions_fatal: INT8, sessions_killed: INT8, stats_reset: TIMESTAMPTZ
-    }
     12270 pg_stat_statements = pg_stat_statements {
         userid: OID, dbid: OID, toplevel: BOOL, queryid: INT8, query: TEXT, plans: INT8, total_plan_time: FLOAT8,
         min_plan_time: FLOAT8, max_plan_time: FLOAT8, mean_plan_time: FLOAT8, stddev_plan_time: FLOAT8, calls: INT8,
@@ -406,21 +398,6 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
             name: name.as_str(), abbrev: info.abbreviation(),
             utc_offset: Datum::Interval(Arc::new(Interval { microseconds, ..Interval::default() })),
             is_dst: info.dst().is_dst());
-    }
-    Ok(())
-}
-
-fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let activity = context.information().activity();
-    for database in context.catalog.databases() {
-        let connected = activity.iter().filter(|session| session.database == database.oid).count();
-        let (committed, rolled_back) = context.information().transactions(database.oid).unzip();
-        let [inserted, updated, deleted] = context.information().written_rows(database.oid);
-        row!(rows,
-            datid: database.oid, datname: &database.name, numbackends: connected as i32, xact_commit: committed,
-            xact_rollback: rolled_back, tup_inserted: inserted, tup_updated: updated, tup_deleted: deleted,
-            stats_reset: context.started());
-        rows.zero_counters(&["checksum_failures"]);
     }
     Ok(())
 }

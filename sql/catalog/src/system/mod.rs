@@ -113,8 +113,7 @@ impl SystemContext<'_> {
 
     /// The time at which the server began to count; null without a session.
     fn started(&self) -> alluvium_types::Datum {
-        let function = alluvium_types::functions::SessionFunction::PgPostmasterStartTime;
-        self.eval.session.call(function, &[], self.eval).unwrap_or_default()
+        crate::functions::usage::counted_since(None, self.eval)
     }
 
     /// Settings and identity of the session.

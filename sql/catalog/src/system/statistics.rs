@@ -1,14 +1,19 @@
-//! Statistics views of tables and indexes: `pg_stat_…_tables`, `pg_statio_…` and the like.
+//! Statistics views of tables, indexes and databases: `pg_stat_…_tables`, `pg_statio_…` and the like.
 //!
-//! Reads and the kinds of writes are not counted for each table, so those columns are NULL; numbers of rows are estimated from the tree.
+//! The counters are those of [`alluvium_base::usage`]. The pages of long values and of sequences are not counted for each relation,
+//! so those columns are NULL.
 
 use alluvium_base::error::Result;
-use alluvium_types::Datum;
+use alluvium_base::usage::{Counter, Counters};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_types::{Datum, Numeric};
 
 use super::SystemContext;
 use super::listings::schema;
 use super::relations::indexes_of;
-use super::rows::{Rows, ToDatum, row, system_views};
+use super::rows::{Rows, row, system_views};
+use crate::Oid;
+use crate::functions::usage::{count, counted_since, last_run, live_rows, transaction_usage};
 
 system_views! { "pg_catalog"
     12142 pg_stat_all_tables = all_tables {
@@ -44,6 +49,20 @@ system_views! { "pg_catalog"
         buffers_checkpoint: INT8, buffers_clean: INT8, maxwritten_clean: INT8, buffers_backend: INT8,
         buffers_backend_fsync: INT8, buffers_alloc: INT8, stats_reset: TIMESTAMPTZ
     }
+    12266 pg_stat_database = pg_stat_database {
+        datid: OID, datname: NAME, numbackends: INT4, xact_commit: INT8, xact_rollback: INT8, blks_read: INT8,
+        blks_hit: INT8, tup_returned: INT8, tup_fetched: INT8, tup_inserted: INT8, tup_updated: INT8,
+        tup_deleted: INT8, conflicts: INT8, temp_files: INT8, temp_bytes: INT8, deadlocks: INT8,
+        checksum_failures: INT8, checksum_last_failure: TIMESTAMPTZ, blk_read_time: FLOAT8, blk_write_time: FLOAT8,
+        session_time: FLOAT8, active_time: FLOAT8, idle_in_transaction_time: FLOAT8, sessions: INT8,
+        sessions_abandoned: INT8, sessions_fatal: INT8, sessions_killed: INT8, stats_reset: TIMESTAMPTZ
+    }
+    12301 pg_stat_io = pg_stat_io {
+        backend_type: TEXT, object: TEXT, context: TEXT, reads: INT8, read_bytes: NUMERIC, read_time: FLOAT8,
+        writes: INT8, write_bytes: NUMERIC, write_time: FLOAT8, writebacks: INT8, writeback_time: FLOAT8,
+        extends: INT8, extend_bytes: NUMERIC, extend_time: FLOAT8, op_bytes: INT8, hits: INT8, evictions: INT8,
+        reuses: INT8, fsyncs: INT8, fsync_time: FLOAT8, stats_reset: TIMESTAMPTZ
+    }
     12271 pg_stat_database_conflicts = pg_stat_database_conflicts {
         datid: OID, datname: NAME, confl_tablespace: INT8, confl_lock: INT8, confl_snapshot: INT8,
         confl_bufferpin: INT8, confl_deadlock: INT8
@@ -59,15 +78,15 @@ system_views! { "pg_catalog"
         last_autovacuum: TIMESTAMPTZ, last_analyze: TIMESTAMPTZ, last_autoanalyze: TIMESTAMPTZ, vacuum_count: INT8,
         autovacuum_count: INT8, analyze_count: INT8, autoanalyze_count: INT8
     }
-    12147 pg_stat_xact_all_tables = all_tables {
+    12147 pg_stat_xact_all_tables = all_tables_in_transaction {
         relid: OID, schemaname: NAME, relname: NAME, seq_scan: INT8, seq_tup_read: INT8, idx_scan: INT8,
         idx_tup_fetch: INT8, n_tup_ins: INT8, n_tup_upd: INT8, n_tup_del: INT8, n_tup_hot_upd: INT8
     }
-    12157 pg_stat_xact_sys_tables = system_tables {
+    12157 pg_stat_xact_sys_tables = system_tables_in_transaction {
         relid: OID, schemaname: NAME, relname: NAME, seq_scan: INT8, seq_tup_read: INT8, idx_scan: INT8,
         idx_tup_fetch: INT8, n_tup_ins: INT8, n_tup_upd: INT8, n_tup_del: INT8, n_tup_hot_upd: INT8
     }
-    12166 pg_stat_xact_user_tables = user_tables {
+    12166 pg_stat_xact_user_tables = user_tables_in_transaction {
         relid: OID, schemaname: NAME, relname: NAME, seq_scan: INT8, seq_tup_read: INT8, idx_scan: INT8,
         idx_tup_fetch: INT8, n_tup_ins: INT8, n_tup_upd: INT8, n_tup_del: INT8, n_tup_hot_upd: INT8
     }
@@ -106,36 +125,15 @@ system_views! { "pg_catalog"
     }
 }
 
-/// Adds the rows of one list: its columns are `relid`, `schemaname`, `relname` and counters.
+/// The counters of a table or an index, by its OID.
+type Usage<'a> = &'a dyn Fn(Oid) -> Counters;
+
 fn user_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.tables() {
-        row!(rows, relid: table.oid, schemaname: schema(context, table.schema), relname: &table.name);
-        if rows.has("n_live_tup") {
-            let live = context.information().tree_rows(table.tree);
-            let analysed = table.statistics.as_ref().map(|statistics| statistics.rows);
-            // Deleted rows leave nothing behind that a vacuum would have to remove.
-            rows.amend("n_live_tup", live.or(analysed).map_or(0, |rows| rows as i64).to_datum());
-            for counter in ["n_dead_tup", "vacuum_count", "autovacuum_count"] {
-                rows.amend(counter, Datum::Int8(0));
-            }
-            let analyses = context.information().table_analyses(table.oid)?;
-            rows.amend("n_mod_since_analyze", Datum::Int8(analyses.changed_rows.cast_signed()));
-            for (last, count, runs) in [
-                ("last_analyze", "analyze_count", analyses.manual),
-                ("last_autoanalyze", "autoanalyze_count", analyses.automatic),
-            ] {
-                rows.amend(last, runs.last_us.map_or(Datum::Null, Datum::Timestamptz));
-                rows.amend(count, Datum::Int8(runs.count));
-            }
-        }
-    }
-    Ok(())
+    add_user_tables(context, &|oid| context.information().relation_usage(oid), rows)
 }
 
 fn system_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for view in context.system_views().filter(|view| view.is_table()) {
-        row!(rows, relid: view.oid, schemaname: view.schema, relname: view.name);
-    }
+    add_system_tables(context, &|oid| context.information().relation_usage(oid), rows);
     Ok(())
 }
 
@@ -144,12 +142,88 @@ fn all_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     system_tables(context, rows)
 }
 
+fn user_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let usage = transaction_usage(context.eval);
+    add_user_tables(context, &|oid| usage.get(&oid).copied().unwrap_or_default(), rows)
+}
+
+fn system_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let usage = transaction_usage(context.eval);
+    add_system_tables(context, &|oid| usage.get(&oid).copied().unwrap_or_default(), rows);
+    Ok(())
+}
+
+fn all_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    user_tables_in_transaction(context, rows)?;
+    system_tables_in_transaction(context, rows)
+}
+
+fn add_user_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows) -> Result<()> {
+    for table in context.tables() {
+        row!(rows, relid: table.oid, schemaname: schema(context, table.schema), relname: &table.name);
+        let of_indexes = indexes_of(table).map(|index| usage(index.oid())).reduce(|mut sum, more| {
+            sum += more;
+            sum
+        });
+        amend_table(rows, usage(table.oid), of_indexes);
+        if rows.has("n_live_tup") {
+            rows.amend("n_live_tup", Datum::Int8(live_rows(table, context.information())));
+            let analyses = context.information().table_analyses(table.oid)?;
+            rows.amend("n_mod_since_analyze", count(analyses.changed_rows));
+            for (last, number, runs) in [
+                ("last_analyze", "analyze_count", analyses.manual),
+                ("last_autoanalyze", "autoanalyze_count", analyses.automatic),
+            ] {
+                rows.amend(last, last_run(runs));
+                rows.amend(number, Datum::Int8(runs.count));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn add_system_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows) {
+    for view in context.system_views().filter(|view| view.is_table()) {
+        row!(rows, relid: view.oid, schemaname: view.schema, relname: view.name);
+        amend_table(rows, usage(view.oid), None);
+    }
+}
+
+/// Sets the counters of the last row. `of_indexes`: the sums over the table's indexes, if it has any.
+fn amend_table(rows: &mut Rows, own: Counters, of_indexes: Option<Counters>) {
+    let indexed = |counter, more| of_indexes.map_or(Datum::Null, |sum| count(sum[counter] + more));
+    if rows.has("heap_blks_read") {
+        rows.amend("heap_blks_read", count(own[Counter::TableReads]));
+        rows.amend("heap_blks_hit", count(own[Counter::TableHits]));
+        rows.amend("idx_blks_read", indexed(Counter::IndexReads, 0));
+        rows.amend("idx_blks_hit", indexed(Counter::IndexHits, 0));
+        return;
+    }
+    rows.amend("seq_scan", count(own[Counter::Scans]));
+    rows.amend("seq_tup_read", count(own[Counter::Returned]));
+    rows.amend("idx_scan", indexed(Counter::Scans, 0));
+    rows.amend("idx_tup_fetch", indexed(Counter::Fetched, own[Counter::Fetched]));
+    rows.amend("n_tup_ins", count(own[Counter::Inserted]));
+    rows.amend("n_tup_upd", count(own[Counter::Updated]));
+    rows.amend("n_tup_del", count(own[Counter::Deleted]));
+    // Rows have no dead versions and no chains of them, and there is no vacuum.
+    rows.zero_counters(&["idx_scan", "idx_tup_fetch"]);
+}
+
 fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let columns: &[_] = match rows.has("idx_scan") {
+        true => {
+            &[("idx_scan", Counter::Scans), ("idx_tup_read", Counter::Returned), ("idx_tup_fetch", Counter::Fetched)]
+        }
+        false => &[("idx_blks_read", Counter::IndexReads), ("idx_blks_hit", Counter::IndexHits)],
+    };
     for table in context.tables() {
         for index in indexes_of(table) {
             row!(rows,
                 relid: table.oid, indexrelid: index.oid(), schemaname: schema(context, table.schema),
                 relname: &table.name, indexrelname: index.name());
+            let usage = context.information().relation_usage(index.oid());
+            columns.iter().for_each(|(column, counter)| rows.amend(column, count(usage[*counter])));
         }
     }
     Ok(())
@@ -177,6 +251,41 @@ fn system_sequences(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
 
 fn all_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     user_sequences(context, rows)
+}
+
+fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let activity = context.information().activity();
+    for database in context.catalog.databases() {
+        let connected = activity.iter().filter(|session| session.database == database.oid).count();
+        let usage = context.information().database_usage(database.oid);
+        let (tuples, counts) = (|counter| count(usage.relations[counter]), usage.counts);
+        row!(rows,
+            datid: database.oid, datname: &database.name, numbackends: connected as i32,
+            xact_commit: count(usage.committed), xact_rollback: count(usage.rolled_back),
+            blks_read: count(counts.pages.reads), blks_hit: count(counts.pages.hits),
+            tup_returned: tuples(Counter::Returned), tup_fetched: tuples(Counter::Fetched),
+            tup_inserted: tuples(Counter::Inserted), tup_updated: tuples(Counter::Updated),
+            tup_deleted: tuples(Counter::Deleted), temp_files: count(usage.temporary_files),
+            temp_bytes: count(usage.temporary_bytes), deadlocks: count(counts.deadlocks),
+            blk_read_time: counts.read_wait_us as f64 / 1e3, sessions: count(usage.sessions),
+            stats_reset: counted_since(usage.reset_us, context.eval));
+        rows.zero_counters(&["checksum_failures"]);
+    }
+    Ok(())
+}
+
+/// The columns of PostgreSQL 16 to 18. A compute never writes, extends or syncs a relation, so those are NULL.
+fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let usage = context.information().io_usage();
+    for (backend, counts) in [("client backend", usage.clients), ("background worker", usage.background)] {
+        let read_bytes = i128::from(counts.pages.reads) * PAGE_SIZE_BYTES as i128;
+        row!(rows,
+            backend_type: backend, object: "relation", context: "normal", reads: count(counts.pages.reads),
+            read_bytes: Datum::Numeric(Numeric::new(read_bytes, 0)), read_time: counts.read_wait_us as f64 / 1e3,
+            op_bytes: PAGE_SIZE_BYTES as i64, hits: count(counts.pages.hits),
+            stats_reset: counted_since(usage.reset_us, context.eval));
+    }
+    Ok(())
 }
 
 /// There is no background writer to count anything: pages are never written back.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
+use alluvium_base::usage::{AccessPath, Counter, Counters};
 use alluvium_catalog::{Column, Oid, Table};
 use alluvium_planner::plan::Plan;
 use alluvium_planner::{PlanContext, PlannedStatement};
@@ -120,6 +121,8 @@ impl DdlTransaction<'_> {
             // The query may have a data change in its WITH.
             execution.run_after_statement()
         })?;
+        let usage = &self.context.transaction.interrupt().usage;
+        usage.add(AccessPath::of_table(table.oid), &Counters::of([(Counter::Inserted, rows)]));
         Ok(rows)
     }
 }

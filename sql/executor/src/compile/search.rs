@@ -10,6 +10,7 @@ use alluvium_types::BaseType;
 use super::Compiler;
 use crate::operators::{RowOutput, RowSearchCode, SearchKey, Searched, SeqScanCode, VectorScanCode};
 use crate::table::IndexAccess;
+use crate::tally::index_path;
 
 impl Compiler {
     /// A search that gives rows.
@@ -29,6 +30,7 @@ impl Compiler {
             Ok(SearchKey { value: self.expr(value)?, foreign })
         })?;
         Ok(Searched {
+            path: index_path(table, descriptor),
             point: range.names_unique_keys(table, descriptor),
             index: index.map(|index| IndexAccess::new(table, index, &self.eval)),
             columns,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::RowLockMode;
+use alluvium_base::usage::Counter;
 use alluvium_catalog::changes::RowAction;
 use alluvium_catalog::{Oid, Table, TriggerEvent};
 use alluvium_planner::plan::PolicyCheck;
@@ -303,6 +304,7 @@ impl RowWriter {
         cx.statement().note_move(tree, &target.key, &[]);
         cx.eval().session.note_removed_row(target.version)?;
         writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
+        cx.tally.count_write(writer.access.table(), Counter::Deleted);
         cx.note_deleted(&writer.access, old)?;
         writer.after_row(
             TriggerEvent::Delete,

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_base::usage::Counter;
 use alluvium_catalog::TriggerEvent;
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
@@ -310,6 +311,9 @@ impl RowWriter {
     /// The steps that follow the write of a new row.
     #[inline]
     fn after_insert(&self, row: &[Datum], stored: Option<(&[u8], RowVersion)>, cx: &Context) -> Result<()> {
+        if !self.is_view {
+            cx.tally.count_write(self.access.table(), Counter::Inserted);
+        }
         self.record_keys(None, row, cx)?;
         self.after_row(TriggerEvent::Insert, None, Some(row), || RowLocators::new(None, stored), cx)?;
         self.check(&self.check_options, row, cx)
@@ -472,6 +476,7 @@ impl RowWriter {
         }
         let stored = self.triggers.is_some().then(|| (written.key.clone(), written.version));
         cx.note_updated((&self.access, &capture), Some(&target.key), written, new)?;
+        cx.tally.count_write(access.table(), Counter::Updated);
         self.record_keys(Some(old), new, cx)?;
         let stored = stored.as_ref().map(|(key, version)| (&key[..], *version));
         let locators = || RowLocators::new(Some((&target.key, target.version)), stored);
@@ -499,6 +504,7 @@ impl RowWriter {
             }
             cx.eval().session.note_removed_row(target.version)?;
             self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
+            cx.tally.count_write(self.access.table(), Counter::Deleted);
             cx.note_deleted(&self.access, old)?;
         }
         self.after_row(TriggerEvent::Delete, Some(old), None, || self.old_locator(&target.key, target.version), cx)

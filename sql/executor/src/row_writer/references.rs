@@ -9,11 +9,12 @@
 //! and looks them up together.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Direction, KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
+use alluvium_base::usage::AccessPath;
 use alluvium_catalog::{ForeignKeyAction, Oid};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
@@ -32,8 +33,8 @@ const MAX_REMEMBERED: usize = 10_000;
 /// The state of an execution.
 #[derive(Default)]
 pub(crate) struct References {
-    /// The keys of each constraint that are known to exist.
-    found: RefCell<HashMap<Oid, HashSet<Vec<u8>>>>,
+    /// The keys of each constraint that are known to exist, and the paths on which they were found.
+    found: RefCell<HashMap<Oid, HashMap<Vec<u8>, AccessPath>>>,
     open: RefCell<Option<Kept>>,
     gathered: RefCell<Option<Box<Gathered>>>,
     taken: RefCell<Option<Kept>>,
@@ -344,7 +345,7 @@ impl Context {
 
     /// Forgets which referenced keys exist: a nested statement may have deleted some.
     pub(crate) fn forget_found_keys(&self) {
-        self.references.found.borrow_mut().values_mut().for_each(HashSet::clear);
+        self.references.found.borrow_mut().values_mut().for_each(HashMap::clear);
     }
 
     /// The queue of AFTER triggers.
@@ -358,16 +359,17 @@ impl Context {
         let Wanted::Key(key) = wanted else { return Ok(*wanted == Wanted::Nothing) };
         let mut found = self.references.found.borrow_mut();
         let found = found.entry(reference.constraint().oid).or_default();
-        if found.contains(key) {
+        if let Some(path) = found.get(key) {
+            self.tally.count_lookup(*path, true);
             return Ok(true);
         }
         reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
-        let exists = self.place(reference, key, row)?.is_visible(&**self.statement())?;
+        let Some(path) = self.place(reference, key, row)?.find(self)? else { return Ok(false) };
         // A volatile function may delete the key before the next row refers to it.
-        if exists && !self.calls_volatile_routine && found.len() < MAX_REMEMBERED {
-            found.insert(key.clone());
+        if !self.calls_volatile_routine && found.len() < MAX_REMEMBERED {
+            found.insert(key.clone(), path);
         }
-        Ok(exists)
+        Ok(true)
     }
 
     /// The place of the key that a row refers to. Partitions on the way to it are locked.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::usage::AccessPath;
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_storage::TreeId;
@@ -21,6 +22,7 @@ use super::index::{Entry, IndexAccess, indexed_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::out_of_line::OutOfLineValues;
 use super::write_context::WriteContext;
+use crate::tally::index_path;
 
 /// A table with codecs for its rows, its key and its indexes. Made once per plan or COPY.
 #[derive(Debug)]
@@ -495,6 +497,14 @@ impl TableAccess {
         match unique {
             UniqueKey::Primary => self.table.tree,
             UniqueKey::Index(position) => self.indexes[position].tree(),
+        }
+    }
+
+    /// The path that a search of a unique key counts for.
+    pub(crate) fn unique_path(&self, unique: UniqueKey) -> AccessPath {
+        match unique {
+            UniqueKey::Primary => index_path(&self.table, None),
+            UniqueKey::Index(position) => index_path(&self.table, Some(self.indexes[position].index())),
         }
     }
 

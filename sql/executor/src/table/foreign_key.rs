@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, Transaction, WaitPolicy};
+use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use alluvium_planner::plan::ForeignKeyLink;
@@ -48,7 +49,13 @@ pub struct ForeignKeyAccess {
 }
 
 /// The place of a referenced key: in the referenced table, or in the partition that it belongs to.
-pub struct KeyPlace<'a>(Option<(TreeId, Cow<'a, [u8]>)>);
+#[derive(Default)]
+pub struct KeyPlace<'a> {
+    /// `None` if no partition can have the key.
+    entry: Option<(TreeId, Cow<'a, [u8]>)>,
+    path: AccessPath,
+    is_primary: bool,
+}
 
 /// The key that a referencing row requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -285,9 +292,9 @@ impl ForeignKeyAccess {
         eval: &EvalContext,
     ) -> Result<KeyPlace<'a>> {
         if !self.parent().is_partitioned() {
-            return Ok(KeyPlace(Some((self.parent.unique_tree(self.key), Cow::Borrowed(key)))));
+            return Ok(self.own_place(Some(Cow::Borrowed(key))));
         }
-        let Some(values) = values() else { return Ok(KeyPlace(None)) };
+        let Some(values) = values() else { return Ok(KeyPlace::default()) };
         let (root, lost) = (self.parent(), || SqlError::internal("a partition lacks a referenced key"));
         let (mut oid, mut above) = (root.oid, None);
         loop {
@@ -295,14 +302,12 @@ impl ForeignKeyAccess {
             // A partition may have been detached while its lock was awaited.
             let Some(table) = catalog.table(oid).filter(|table| above.is_none() || table.partition_of() == above)
             else {
-                return Ok(KeyPlace(None));
+                return Ok(KeyPlace::default());
             };
             let (Some(definition), Some(partitions)) = (&table.inheritance.key, catalog.partitions(oid)) else {
                 let known = self.parts.lock().get(&oid).filter(|part| Arc::ptr_eq(part.parent(), table)).cloned();
                 let part = known.map_or_else(|| self.part(table, &catalog, eval), Ok)?;
-                return Ok(KeyPlace(
-                    part.key_of_values(&values)?.map(|key| (part.parent.unique_tree(part.key), Cow::Owned(key))),
-                ));
+                return Ok(part.own_place(part.key_of_values(&values)?.map(Cow::Owned)));
             };
             // A unique key contains the partition key of every level.
             let columns = self.columns_in(table)?;
@@ -310,9 +315,15 @@ impl ForeignKeyAccess {
                 columns.iter().position(|column| *source == KeySource::Column(*column)).map(|at| values[at].clone())
             };
             let key: Option<Row> = definition.parts.iter().map(|part| value(&part.source)).collect();
-            let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(KeyPlace(None)) };
+            let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(KeyPlace::default()) };
             (oid, above) = (partition, Some(oid));
         }
+    }
+
+    /// The place of a key in a referenced table that is not partitioned.
+    fn own_place<'a>(&self, key: Option<Cow<'a, [u8]>>) -> KeyPlace<'a> {
+        let entry = key.map(|key| (self.parent.unique_tree(self.key), key));
+        KeyPlace { entry, path: self.parent.unique_path(self.key), is_primary: self.key == UniqueKey::Primary }
     }
 
     /// The same constraint to a partition of the referenced table.
@@ -404,24 +415,46 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
 impl KeyPlace<'_> {
     /// Adds the key to a batch.
     pub fn add_to(&self, keys: &mut KeyBatch) {
-        self.0.iter().for_each(|(tree, key)| keys.push(*tree, key));
+        self.entry.iter().for_each(|(tree, key)| keys.push(*tree, key));
     }
 
     /// Whether a row has the key as a statement sees it.
     pub fn exists_at(&self, statement: &Statement) -> Result<bool> {
-        self.0.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
+        self.entry.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
+    }
+
+    /// [`KeyPlace::is_visible`] as a search of an execution. Returns the path on which the key is found.
+    pub(crate) fn find(&self, cx: &crate::Context) -> Result<Option<AccessPath>> {
+        if self.entry.is_none() {
+            return Ok(None);
+        }
+        let is_found = cx.tally.in_key(self.path, self.is_primary, || self.is_visible(&**cx.statement()))?;
+        cx.tally.count_lookup(self.path, is_found);
+        Ok(is_found.then_some(self.path))
+    }
+
+    /// [`KeyPlace::is_visible`] as a search that follows an execution.
+    pub fn find_later(&self, transaction: &dyn Transaction) -> Result<bool> {
+        if self.entry.is_none() {
+            return Ok(false);
+        }
+        let (mut meter, search) = (Meter::of_scan(transaction.interrupt(), self.path), || self.is_visible(transaction));
+        let is_found = if self.is_primary { meter.in_table(search) } else { meter.in_index(search) }?;
+        meter.counters[Counter::Returned] = is_found.into();
+        meter.counters[Counter::Fetched] = is_found.into();
+        Ok(is_found)
     }
 
     /// Whether a row has the key now, which was not added after the snapshot of a REPEATABLE READ transaction. The key lock is held.
-    pub fn is_visible(&self, transaction: &dyn Transaction) -> Result<bool> {
-        let Some((tree, key)) = &self.0 else { return Ok(false) };
+    fn is_visible(&self, transaction: &dyn Transaction) -> Result<bool> {
+        let Some((tree, key)) = &self.entry else { return Ok(false) };
         // The snapshot comes first: SERIALIZABLE records the absence of a key there.
         Ok(transaction.snapshot_has(*tree, key)? != Some(false) && transaction.get_latest(*tree, key)?.is_some())
     }
 
     /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
     pub fn check_concurrent_removal(&self, transaction: &dyn Transaction) -> Result<()> {
-        if let Some((tree, key)) = &self.0
+        if let Some((tree, key)) = &self.entry
             && transaction.snapshot_has(*tree, key)? == Some(true)
         {
             let message = "could not serialize access due to concurrent update";

@@ -134,9 +134,7 @@ impl Session {
 
     /// Returns the number of rows.
     pub(super) fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<u64> {
-        let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
-        self.context.count_written(alluvium_planner::StatementKind::Insert, rows);
-        Ok(rows)
+        copy.finish(statement).map_err(|error| self.with_schema_name(error))
     }
 
     /// Also answers the number of columns.

@@ -82,17 +82,12 @@ pub struct Now {
 pub struct TransactionCounts {
     pub committed: u64,
     pub rolled_back: u64,
-    /// Rows that their statements have inserted, updated and deleted, whatever the outcome.
-    pub written_rows: [u64; 3],
 }
 
 impl TransactionCounts {
     fn add(&mut self, other: TransactionCounts) {
         self.committed += other.committed;
         self.rolled_back += other.rolled_back;
-        for (own, rows) in self.written_rows.iter_mut().zip(other.written_rows) {
-            *own += rows;
-        }
     }
 }
 

@@ -5,3 +5,4 @@ pub(crate) mod inspection;
 pub(crate) mod signals;
 pub(crate) mod statement_log;
 pub(crate) mod statement_statistics;
+pub(crate) mod usage;

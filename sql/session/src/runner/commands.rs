@@ -47,6 +47,7 @@ impl Runner {
             self.context.pin_catalog(&self.transaction)?;
         }
         self.repaired_catalog()?;
+        self.context.prune_temporary_usage()?;
         self.with_unrepaired_ddl(run)
     }
 

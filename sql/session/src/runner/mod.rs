@@ -170,7 +170,6 @@ impl Runner {
             other => other?,
         };
         execution.complete()?;
-        self.context.count_written(plan.planned.kind, finished.rows_affected().unwrap_or(0));
         Ok(Source::Finished(finished))
     }
 

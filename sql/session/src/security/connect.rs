@@ -100,8 +100,9 @@ impl Server {
             set(&mut settings, name, value)?;
         }
         settings.take_changed_reports();
-        let session = self.new_session(request, settings, login_role, database, interrupt)?;
+        let session = self.new_session(request, settings, login_role, database, interrupt, true)?;
         self.activity.enter(session.context.activity.clone(), role, database)?;
+        self.usage.enter(&session.context.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
         Ok(session)
     }
@@ -124,7 +125,9 @@ impl Server {
         settings.set("lock_timeout", "1", Scope::Startup)?;
         let request =
             ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
-        self.new_session(request, settings, login_role, database, interrupt).map(Some)
+        let session = self.new_session(request, settings, login_role, database, interrupt, false)?;
+        self.usage.enter(&session.context.usage, &self.catalogs);
+        Ok(Some(session))
     }
 
     fn new_session(
@@ -134,6 +137,7 @@ impl Server {
         login_role: SettingRole,
         database: &Database,
         interrupt: Arc<Interrupt>,
+        is_client: bool,
     ) -> Result<Session> {
         let application_name = settings.show("application_name")?;
         let now_us = (self.clock)();
@@ -160,7 +164,7 @@ impl Server {
             }),
         });
         let context = Arc::new_cyclic(|own| {
-            SessionContext::new(self.clone(), settings, activity, login_role, database, own.clone())
+            SessionContext::new(self.clone(), settings, activity, login_role, database, is_client, own.clone())
         });
         context.settings_changed();
         Ok(Session {

@@ -156,7 +156,7 @@ impl Runner {
     fn is_there_again(&self, key: &TakenKey) -> Result<bool> {
         let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => self.place(key, &bytes)?.is_visible(&**transaction),
+            Some(bytes) => self.place(key, &bytes)?.find_later(&**transaction),
             None => Ok(false),
         }
     }

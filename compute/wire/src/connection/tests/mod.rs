@@ -6,6 +6,7 @@ mod lock_waits;
 mod shared_mutexes;
 mod statistics;
 mod temporary;
+mod usage;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};

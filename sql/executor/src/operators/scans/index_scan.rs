@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::{IndexRange, KeyMatch};
 use alluvium_types::{Datum, Place, Row, SearchEnd, place};
@@ -18,11 +19,14 @@ use crate::Context;
 use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, Window};
 use crate::table::{IndexAccess, IndexCursor, RunContext, TableAccess, full_row_key, scan_in_key_order, stored_key};
+use crate::tally::index_path;
 
 /// The target and conditions of an index search.
 pub(crate) struct Searched {
     /// `None`: the table itself, by its primary key.
     pub(crate) index: Option<IndexAccess>,
+    /// The table and the index that the search counts for.
+    pub(crate) path: AccessPath,
     /// See [`alluvium_catalog::Table::entry_columns`].
     pub(crate) columns: Vec<KeyColumn>,
     pub(crate) range: IndexRange<SearchKey>,
@@ -74,6 +78,8 @@ struct LaterRanges {
     window: Window,
     /// Prefixes that have been taken for read-ahead.
     ahead: VecDeque<Vec<u8>>,
+    /// A range has been opened. Each further one counts as a scan of its own.
+    has_begun: bool,
 }
 
 impl Searched {
@@ -207,7 +213,17 @@ impl Searched {
         cx: &Context,
     ) -> Result<usize> {
         let most_rows = if self.entries_only { 0 } else { most_rows };
-        output.loader(cx).load_searches(self.index.as_ref(), ranges, self.direction(), most_rows)
+        let loader = output.loader(cx);
+        let (rows, covered) =
+            self.in_searched(cx, || loader.load_entries(self.index.as_ref(), ranges, self.direction(), most_rows))?;
+        cx.tally.in_table(self.path, || loader.load_rows(&rows))?;
+        Ok(covered)
+    }
+
+    /// Runs work that reads the searched tree.
+    #[inline]
+    fn in_searched<T>(&self, cx: &Context, read: impl FnOnce() -> T) -> T {
+        cx.tally.in_key(self.path, self.index.is_none(), read)
     }
 
     /// Starts a search over `row`.
@@ -227,9 +243,16 @@ impl Searched {
         row: &[Datum],
         cx: &Context,
     ) -> Result<()> {
+        cx.tally.count(self.path, Counter::Scans);
         if !self.range.is_single() {
             let (prefixes, window) = (KeyPrefixes::new(self, row, cx)?, Window::new(self.is_limited));
-            let later = self.ends(row, cx)?.map(|ends| LaterRanges { prefixes, ends, window, ahead: VecDeque::new() });
+            let later = self.ends(row, cx)?.map(|ends| LaterRanges {
+                prefixes,
+                ends,
+                window,
+                ahead: VecDeque::new(),
+                has_begun: false,
+            });
             (search.current, search.later) = (Reading::Ended, later.map(Box::new));
             return Ok(());
         }
@@ -246,12 +269,14 @@ impl Searched {
 
     fn open(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Reading> {
         let (direction, window) = (self.direction(), Window::new(self.is_limited));
-        Ok(match &self.index {
-            None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
-            Some(index) => {
-                let cursor = Some(IndexCursor::open(cx.statement(), index, range, direction)?);
-                Reading::Entries(EntryRange { cursor, window, batch: LookupBatch::default() })
-            }
+        self.in_searched(cx, || {
+            Ok(match &self.index {
+                None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
+                Some(index) => {
+                    let cursor = Some(IndexCursor::open(cx.statement(), index, range, direction)?);
+                    Reading::Entries(EntryRange { cursor, window, batch: LookupBatch::default() })
+                }
+            })
         })
     }
 
@@ -265,11 +290,12 @@ impl Searched {
         cx.poll()?;
         cx.spend()?;
         if let Some(index) = &self.index {
-            let mut cursor = IndexCursor::open(cx.statement(), index, range, self.direction())?;
+            let mut cursor =
+                self.in_searched(cx, || IndexCursor::open(cx.statement(), index, range, self.direction()))?;
             return Ok(next_entry(&mut cursor, index, access, cx)?.map(|(key, _)| key.to_vec()));
         }
-        let mut cursor = scan_in_key_order(access, range, self.direction(), cx)?;
-        if !cursor.advance()? {
+        let mut cursor = self.in_searched(cx, || scan_in_key_order(access, range, self.direction(), cx))?;
+        if !self.in_searched(cx, || cursor.advance())? {
             return Ok(None);
         }
         Ok(Some(full_row_key(access.table(), cursor.key(), cx.statement())?.into_owned()))
@@ -284,6 +310,11 @@ impl Searched {
         search: &mut Search,
         mut each: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
+        let fetches = !self.entries_only && self.path.index != 0;
+        let mut each = |key: &[u8], value: &[u8]| {
+            cx.tally.count_entry(self.path, fetches);
+            each(key, value)
+        };
         while !self.next_in_range(output, cx, search, &mut each)? {
             let Some(later) = &mut search.later else { return Ok(false) };
             match self.open_next(output, later, cx)? {
@@ -295,7 +326,7 @@ impl Searched {
     }
 
     fn open_next(&self, output: &RowOutput, later: &mut LaterRanges, cx: &Context) -> Result<Option<Reading>> {
-        let LaterRanges { prefixes, ends, window, ahead } = later;
+        let LaterRanges { prefixes, ends, window, ahead, has_begun } = later;
         let loaded = window.advance(&*cx.exec().store);
         while ahead.len() < loaded.unwrap_or(0).max(1)
             && let Some(prefix) = prefixes.next(self, &output.access, cx)?
@@ -306,6 +337,9 @@ impl Searched {
             let ranges: Vec<_> = ahead.iter().map(|prefix| self.key_range(prefix.clone(), ends).ok()).collect();
             let most_rows = if self.is_limited { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX };
             window.cover(self.load_ranges(output, &ranges, most_rows, cx)?);
+        }
+        if !ahead.is_empty() && std::mem::replace(has_begun, true) {
+            cx.tally.count(self.path, Counter::Scans);
         }
         Ok(match ahead.pop_front() {
             None => None,
@@ -323,26 +357,28 @@ impl Searched {
         each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
         let (table, reads_rows) = (output.access.tree(), !self.entries_only && !search.is_skipping);
-        let Search { current: reading, rows, entries, .. } = search;
+        let (Search { current: reading, rows, entries, .. }, path, tally) = (search, self.path, &cx.tally);
         match reading {
             Reading::Ended => return Ok(false),
             Reading::Point(_) => {
                 let Reading::Point(key) = std::mem::take(reading) else { return Ok(false) };
                 let stored = stored_key(&key);
                 let Some(index) = &self.index else {
-                    return rows.find(table, &stored, cx)?.map_or(Ok(false), |row| each(&stored, row));
+                    let row = tally.in_table(path, || rows.find(table, &stored, cx))?;
+                    return row.map_or(Ok(false), |row| each(&stored, row));
                 };
-                return match entries.find(index.tree(), &stored, cx)? {
+                return match tally.in_index(path, || entries.find(index.tree(), &stored, cx))? {
                     None => Ok(false),
                     Some(value) if !reads_rows => each(&key, value),
                     Some(value) => {
                         let row_key = index.row_key(&key, value)?;
-                        each(row_key, rows.find(table, row_key, cx)?.ok_or_else(|| index.dangling_entry())?)
+                        let row = tally.in_table(path, || rows.find(table, row_key, cx))?;
+                        each(row_key, row.ok_or_else(|| index.dangling_entry())?)
                     }
                 };
             }
             Reading::Rows(cursor, window) => {
-                while cursor.advance()? {
+                while tally.in_table(path, || cursor.advance())? {
                     cx.poll()?;
                     cx.spend()?;
                     if reads_rows {
@@ -372,7 +408,9 @@ impl Searched {
                     cx.spend()?;
                     let value = match value {
                         Some(value) => value,
-                        None => rows.find(table, key, cx)?.ok_or_else(|| index.dangling_entry())?,
+                        None => {
+                            tally.in_table(path, || rows.find(table, key, cx))?.ok_or_else(|| index.dangling_entry())?
+                        }
                     };
                     if each(key, value)? {
                         return Ok(true);
@@ -411,21 +449,25 @@ impl EntryRange {
         if !has_more {
             self.cursor = None;
         }
-        self.batch.read_rows(output.access.tree(), finder, cx)
+        let path = index_path(output.access.table(), Some(index.index()));
+        cx.tally.in_table(path, || self.batch.read_rows(output.access.tree(), finder, cx))
     }
 
     #[cold]
     fn load_pages(&mut self, index: &IndexAccess, output: &RowOutput, rows: usize, cx: &Context) -> Result<()> {
         let (tree, mut keys) = (output.access.tree(), KeyBatch::default());
+        let path = index_path(output.access.table(), Some(index.index()));
         self.batch.pending_keys().take(rows).for_each(|key| keys.push(tree, key));
         if let Some(cursor) = &self.cursor
             && keys.len() < rows
         {
-            cursor.peek(&mut |key, value| {
-                index.row_key(key, value).map(|key| keys.push(tree, key)).is_ok() && keys.len() < rows
+            cx.tally.in_index(path, || {
+                cursor.peek(&mut |key, value| {
+                    index.row_key(key, value).map(|key| keys.push(tree, key)).is_ok() && keys.len() < rows
+                })
             })?;
         }
-        self.window.cover(output.loader(cx).load_rows(&keys)?);
+        self.window.cover(output.load_rows(&keys, cx)?);
         Ok(())
     }
 }
@@ -446,7 +488,7 @@ fn next_entry<'a>(
         eval: cx.eval(),
         on_entry: &|| cx.spend(),
     };
-    cursor.next(index, &context)
+    cx.tally.in_index(index_path(access.table(), Some(index.index())), || cursor.next(index, &context))
 }
 
 /// Rows by primary key or index, in its order or backward.

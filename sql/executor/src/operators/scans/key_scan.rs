@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyBatch};
+use alluvium_base::usage::Counter;
 use alluvium_catalog::access_method::RowKeys;
 use alluvium_types::{Row, tid_of_row};
 use bytes::Bytes;
@@ -44,7 +45,7 @@ impl Search {
         }
         let ranges = code.search.table_ranges(code.output.access.table(), cx)?;
         let scan = |range| cx.statement().scan(code.output.access.tree(), range, Direction::Forward);
-        Ok(Self::Table(ranges.into_iter().map(scan).collect::<Result<_>>()?))
+        code.output.begin_scan(cx, || ranges.into_iter().map(scan).collect::<Result<_>>()).map(Self::Table)
     }
 }
 
@@ -83,7 +84,7 @@ impl Operator for KeyScan {
         match search {
             Search::Table(cursors) => {
                 while let Some(cursor) = cursors.front_mut() {
-                    if !cursor.advance()? {
+                    if !output.advance(&mut **cursor, cx)? {
                         cursors.pop_front();
                         continue;
                     }
@@ -104,13 +105,14 @@ impl Operator for KeyScan {
                     }
                     let mut batch = KeyBatch::default();
                     self.ahead.iter().for_each(|key| batch.push(output.access.tree(), key));
-                    self.window.cover(output.loader(cx).load_rows(&batch)?);
+                    self.window.cover(output.load_rows(&batch, cx)?);
                 }
                 let taken = self.ahead.pop_front();
                 let key = if taken.is_some() { taken.as_deref() } else { keys.next_key(cx.statement())? };
                 let Some(key) = key else { break };
                 cx.poll()?;
-                let Some(value) = self.rows.find(output.access.tree(), key, cx)? else {
+                let Some(value) = cx.tally.in_table(output.path(), || self.rows.find(output.access.tree(), key, cx))?
+                else {
                     self.code.search.missing_row(output.access.table()).map_or(Ok(()), Err)?;
                     continue;
                 };
@@ -119,6 +121,8 @@ impl Operator for KeyScan {
                     if tids.binary_search(&tid).is_err() {
                         continue;
                     }
+                } else {
+                    cx.tally.count(output.path(), Counter::Fetched);
                 }
                 if output.put(key, value, need, cx, out)? {
                     return Ok(true);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, KeyBatch, KeyRange};
+use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_catalog::access_method::{IndexCondition, Neighbours};
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::codec::encode_key;
@@ -20,6 +21,7 @@ use crate::entry_sorter::{EntrySorter, SortedEntries};
 use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::Window;
 use crate::table::IndexAccess;
+use crate::tally::index_path;
 use crate::{CompiledExpr, Context, Reservation};
 
 /// The memory of a queued row besides its key.
@@ -58,10 +60,15 @@ fn encoded(distance: Option<f64>) -> Result<Distance> {
 }
 
 impl NearestScanCode {
+    fn path(&self) -> AccessPath {
+        index_path(self.output.access.table(), Some(self.index.index()))
+    }
+
     /// Replaces `out` by the row of a key, if it passes the filter.
     fn fetch(&self, key: &[u8], cx: &Context, out: &mut Row) -> Result<bool> {
         cx.poll()?;
-        let value = cx.statement().get(self.output.access.tree(), key)?.ok_or_else(|| self.index.dangling_entry())?;
+        let value = cx.tally.in_table(self.path(), || cx.statement().get(self.output.access.tree(), key))?;
+        let value = value.ok_or_else(|| self.index.dangling_entry())?;
         self.output.put(key, &value, Need::Row, cx, out)
     }
 
@@ -72,8 +79,10 @@ impl NearestScanCode {
     /// The keys of all rows that are not nearer than `bound`, by distance.
     fn sort_rest(&self, bound: &[u8], cx: &Context, row: &mut Row) -> Result<SortedEntries> {
         let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
-        let mut cursor = cx.statement().scan(self.output.access.tree(), KeyRange::ALL, Direction::Forward)?;
-        while cursor.advance()? {
+        let mut cursor = self
+            .output
+            .begin_scan(cx, || cx.statement().scan(self.output.access.tree(), KeyRange::ALL, Direction::Forward))?;
+        while self.output.advance(&mut *cursor, cx)? {
             cx.poll()?;
             if self.output.put(cursor.key(), cursor.value(), Need::Row, cx, row)? {
                 let distance = self.distance_of(row, cx)?;
@@ -107,12 +116,13 @@ impl NearestScan {
         let (code, mut keys) = (&*self.code, KeyBatch::default());
         let wanted = self.window.advance(&*cx.exec().store).unwrap_or(1);
         while keys.len() < wanted
-            && let Some(key) = candidates.next(cx.statement())?
+            && let Some(key) = cx.tally.in_index(code.path(), || candidates.next(cx.statement()))?
         {
+            cx.tally.count_entry(code.path(), true);
             keys.push(code.output.access.tree(), &key);
         }
         if keys.len() > 1 {
-            code.output.loader(cx).load_rows(&keys)?;
+            code.output.load_rows(&keys, cx)?;
         }
         for (_, key) in keys.iter() {
             if code.fetch(key, cx, row)? {
@@ -154,7 +164,9 @@ impl Operator for NearestScan {
         if !std::mem::replace(&mut self.is_started, true) {
             let NearestScanCode { index, ordering, .. } = &*self.code;
             let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
-            self.candidates = index.method().nearest(reader, &ordering.try_map(|value| value.eval(&[], cx))?)?;
+            let (ordering, path) = (ordering.try_map(|value| value.eval(&[], cx))?, self.code.path());
+            cx.tally.count(path, Counter::Scans);
+            self.candidates = cx.tally.in_index(path, || index.method().nearest(reader, &ordering))?;
         }
         while let Some(key) = self.next_key(cx, out)? {
             if self.code.fetch(&key, cx, out)? {

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
+use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
@@ -12,6 +13,7 @@ use super::index_scan::Searched;
 use super::scan::RowOutput;
 use crate::entry_sorter::EntrySorter;
 use crate::table::IndexAccess;
+use crate::tally::index_path;
 use crate::{CompiledExpr, Context};
 
 /// An entry whose values take at most so many bytes is not abbreviated, if the primary key has a fixed length.
@@ -35,11 +37,9 @@ impl RowSearchCode {
             Self::Range(searched) => keys_in_ranges(searched, output, limit, cx),
             Self::Conditions(index, conditions) => {
                 let known = conditions.iter().map(|condition| condition.try_map(|value| value.eval(&[], cx)));
-                let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
-                let reader = IndexReader { on_entry: &|| cx.spend(), ..reader };
-                index.method().search(reader, &known.collect::<Result<Vec<_>>>()?)
+                search(index, &known.collect::<Result<Vec<_>>>()?, output, cx)
             }
-            Self::Listed(index, condition) => keys_of_list(index, condition, limit, cx),
+            Self::Listed(index, condition) => keys_of_list(index, condition, output, limit, cx),
             Self::Tids(tids) => keys_of_tids(&sorted_tids(tids, cx)?, output.access.table(), cx).map(Some),
             Self::TidRange(_) => Ok(None),
             Self::All { parts, most_keys } => {
@@ -85,6 +85,26 @@ impl RowSearchCode {
     }
 }
 
+/// Counts a scan, and returns the meter for its keys.
+fn begin_scan(path: AccessPath, cx: &Context) -> Meter {
+    cx.tally.count(path, Counter::Scans);
+    Meter::new(cx.statement().interrupt(), path)
+}
+
+/// One search by the method of an index.
+fn search(
+    index: &IndexAccess,
+    conditions: &[IndexCondition<Datum>],
+    output: &RowOutput,
+    cx: &Context,
+) -> Result<Option<RowKeys>> {
+    let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
+    let reader = IndexReader { on_entry: &|| cx.spend(), ..reader };
+    let mut meter = begin_scan(index_path(output.access.table(), Some(index.index())), cx);
+    let keys = meter.in_index(|| index.method().search(reader, conditions))?;
+    Ok(keys.map(|keys| keys.metered(meter)))
+}
+
 fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Context) -> Result<Option<RowKeys>> {
     let Searched { index, range, .. } = searched;
     // Entries with the same values end with the keys of their rows, in order.
@@ -94,7 +114,8 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
         && !output.access.table().may_have_long_keys()
         && let Some(prefix) = searched.prefix(&[], cx)?.filter(|prefix| prefix.len() <= SHORT_PREFIX_BYTES)
     {
-        return Ok(Some(RowKeys::postings(index.tree(), prefix.into(), false)));
+        let meter = begin_scan(searched.path, cx);
+        return Ok(Some(RowKeys::postings(index.tree(), prefix.into(), false).metered(meter)));
     }
     let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
     let has_too_many = searched.next(output, cx, &mut searched.start(&output.access, &[], cx)?, |key, value| {
@@ -109,17 +130,17 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
 fn keys_of_list(
     index: &IndexAccess,
     condition: &IndexCondition<KeyMatch<CompiledExpr>>,
+    output: &RowOutput,
     limit: usize,
     cx: &Context,
 ) -> Result<Option<RowKeys>> {
-    let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
     let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
     let mut values = values_of(&condition.value, cx)?;
     values.sort_unstable();
     values.dedup_by(|a, b| a.is_identical(b));
     for value in values {
         cx.poll()?;
-        let Some(mut keys) = index.method().search(reader, &[condition.try_map(|_| Ok(value))?])? else {
+        let Some(mut keys) = search(index, &[condition.try_map(|_| Ok(value))?], output, cx)? else {
             return Ok(None);
         };
         while let Some(key) = keys.next_key(cx.statement())? {

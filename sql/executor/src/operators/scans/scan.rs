@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyRange, RangeBatch};
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, RangeBatch};
+use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_types::{Datum, Row};
@@ -65,6 +66,34 @@ impl RowOutput {
     pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
         let (statement, batch_pages) = (cx.statement(), cx.exec().store.batch_pages());
         RowLoader { statement, access: &self.access, long_columns: &self.long_columns, batch_pages }
+    }
+
+    /// The path by which the table is read without an index.
+    #[inline]
+    pub(crate) fn path(&self) -> AccessPath {
+        AccessPath::of_table(self.access.table().oid)
+    }
+
+    /// [`RowLoader::load_rows`], whose pages count for the table.
+    pub(crate) fn load_rows(&self, rows: &KeyBatch, cx: &Context) -> Result<usize> {
+        cx.tally.in_table(self.path(), || self.loader(cx).load_rows(rows))
+    }
+
+    /// Begins a sequential scan with the cursor that `open` gives.
+    pub(crate) fn begin_scan<T>(&self, cx: &Context, open: impl FnOnce() -> T) -> T {
+        cx.tally.count(self.path(), Counter::Scans);
+        cx.tally.in_table(self.path(), open)
+    }
+
+    /// Advances the cursor of a sequential scan, and counts its row.
+    #[inline]
+    pub(crate) fn advance(&self, cursor: &mut dyn Cursor, cx: &Context) -> Result<bool> {
+        let path = self.path();
+        let has_row = cx.tally.in_table(path, || cursor.advance())?;
+        if has_row {
+            cx.tally.count(path, Counter::Returned);
+        }
+        Ok(has_row)
     }
 
     /// To be called on each row of a scan of the table: reads the long values of the coming rows ahead.
@@ -215,7 +244,9 @@ impl Operator for SeqScan {
         let output = &self.code.output;
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            empty => empty.insert(scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx)?),
+            empty => empty.insert(
+                output.begin_scan(cx, || scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx))?,
+            ),
         };
         // The sort will read the vector of every further row, so the scan would mostly wait for memory.
         if std::mem::take(&mut self.may_switch) && matches!(need, Need::Within(..)) && output.is_plain() {
@@ -224,7 +255,7 @@ impl Operator for SeqScan {
             *cursor = cx.statement().scan_ranges(output.access.tree(), &Arc::new(rest))?;
             self.has_switched = true;
         }
-        while cursor.advance()? {
+        while output.advance(&mut **cursor, cx)? {
             cx.poll()?;
             output.pass(&**cursor, &mut self.window, cx)?;
             if output.put(cursor.key(), cursor.value(), need, cx, out)? {

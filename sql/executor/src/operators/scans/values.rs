@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 
 use alluvium_base::error::Result;
+use alluvium_base::usage::{AccessPath, Counter, Counters};
 use alluvium_catalog::system::{KeyKind, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
 use alluvium_types::{Datum, Row};
@@ -78,7 +79,12 @@ impl SystemScanCode {
     fn rows(&self, cx: &Context) -> Result<Vec<Row>> {
         let (exec, wanted) = (cx.exec(), self.wanted(cx)?);
         let (store, wanted) = (&*exec.store, wanted.as_ref());
-        (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })
+        let rows = (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })?;
+        if self.view.is_table() {
+            let scan = Counters::of([(Counter::Scans, 1), (Counter::Returned, rows.len() as u64)]);
+            cx.tally.update(AccessPath::of_table(self.view.oid), |counters| *counters += scan);
+        }
+        Ok(rows)
     }
 
     /// The objects that the keys name; `None` if they may be any.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, KeyBatch, RangeBatch};
+use alluvium_base::usage::Counter;
 use alluvium_planner::plan::Probed;
 use alluvium_types::Row;
 use alluvium_vector::{KeySet, Query, Search, VectorIndex};
@@ -100,6 +101,8 @@ impl VectorScan {
     fn start(&mut self, cx: &Context) -> Result<Source> {
         let code = Arc::clone(&self.code);
         let output = &code.table.output;
+        // Also where the search turns out not to need the cells: the plan does.
+        cx.tally.count(code.prefix.path, Counter::Scans);
         let keys = match self.filter_keys(&code, output, cx)? {
             Some(FilterKeys::Few(keys)) => {
                 self.begin_round(keys, cx)?;
@@ -164,15 +167,17 @@ impl VectorScan {
         let (Some(Round { keys, rows, read }), output) = (&mut self.round, &self.code.table.output) else {
             return Ok(false);
         };
-        while rows.advance()? {
+        let path = self.code.prefix.path;
+        while cx.tally.in_table(path, || rows.advance())? {
             cx.poll()?;
+            cx.tally.count_entry(path, true);
             // The cursor loads the rows themselves.
             if output.reads_long_values()
                 && let Some(count) = self.window.advance(&*cx.exec().store)
             {
                 let mut batch = KeyBatch::default();
                 (*read..keys.len()).take(count).for_each(|at| batch.push(output.access.tree(), keys.get(at).0));
-                self.window.cover(output.loader(cx).load_rows(&batch)?);
+                self.window.cover(output.load_rows(&batch, cx)?);
             }
             *read += 1;
             if output.put(rows.key(), rows.value(), need, cx, out)? {
@@ -186,7 +191,8 @@ impl VectorScan {
     /// Takes the next round of the cells, or ends the search.
     fn next_round(&mut self, mut search: Box<Search>, cx: &Context) -> Result<Source> {
         let waits = cx.exec().store.page_reads().waits();
-        let Some(mut keys) = search.next_round(cx.statement(), cx.sort_bound.get().distance)? else {
+        let round = || search.next_round(cx.statement(), cx.sort_bound.get().distance);
+        let Some(mut keys) = cx.tally.in_index(self.code.prefix.path, round)? else {
             let figures = search.figures();
             (self.probed.cells, self.probed.postings) = (figures.cells, figures.postings);
             (self.probed.pending, self.probed.exact_searches) = (figures.pending, figures.table_scans);

@@ -244,7 +244,10 @@ impl ConflictAction {
             }
             let (statement, tree) = (cx.statement(), access.unique_tree(*arbiter));
             statement.lock_key_for_upsert(tree, &key)?;
-            if let Some(holder) = statement.get_latest(tree, &key)? {
+            let path = access.unique_path(*arbiter);
+            let holder = cx.tally.in_key(path, *arbiter == UniqueKey::Primary, || statement.get_latest(tree, &key))?;
+            cx.tally.count_lookup(path, holder.is_some());
+            if let Some(holder) = holder {
                 if !statement.options().isolation.is_by_statement() {
                     // A row that the snapshot does not show must not decide what happens: 40001.
                     let (tree, key, mode) = match arbiter {

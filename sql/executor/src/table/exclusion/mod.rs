@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
+use alluvium_base::usage::{Counter, Meter};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::key::KeyReader;
@@ -23,6 +24,7 @@ use sha2::{Digest, Sha256};
 
 use super::constraint::may_read_key;
 use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RunContext, format_row_values};
+use crate::tally::index_path;
 
 impl IndexAccess {
     /// The values of a row that can conflict with others; `None` if one is NULL or the constraint's condition is not met.
@@ -143,24 +145,29 @@ impl Exclusion {
         visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>,
     ) -> Result<()> {
         let (index, statement) = (&self.index, context.statement);
-        let mut fetch = |key: &[u8]| {
+        let mut meter = Meter::of_scan(statement.interrupt(), index_path(context.table, Some(index.index())));
+        let mut fetch = |key: &[u8], meter: &mut Meter| {
             statement.interrupt().check()?;
-            let stored = statement.get(context.table.tree, key)?.ok_or_else(|| index.dangling_entry())?;
+            let stored =
+                meter.in_table(|| statement.get(context.table.tree, key))?.ok_or_else(|| index.dangling_entry())?;
+            meter.counters[Counter::Returned] += 1;
+            meter.counters[Counter::Fetched] += 1;
             self.values_of(&stored, context)?.map_or(Ok(false), |values| visit(key, values))
         };
         if index.is_by_value() {
-            let mut cursor = IndexCursor::open(statement, index, self.range_of(values)?, Direction::Forward)?;
-            while let Some((key, value)) = cursor.next(index, context)?
-                && !fetch(index.row_key(key, value)?)?
+            let range = self.range_of(values)?;
+            let mut cursor = meter.in_index(|| IndexCursor::open(statement, index, range, Direction::Forward))?;
+            while let Some((key, value)) = meter.in_index(|| cursor.next(index, context))?
+                && !fetch(index.row_key(key, value)?, &mut meter)?
             {}
             return Ok(());
         }
         let reader = index.reader(statement, eval, context.work_mem_bytes);
-        let Some(mut keys) = index.method().search(reader, &self.conditions(values))? else {
+        let Some(mut keys) = meter.in_index(|| index.method().search(reader, &self.conditions(values)))? else {
             return self.scan(context, visit);
         };
-        while let Some(key) = keys.next_key(statement)?
-            && !fetch(key)?
+        while let Some(key) = meter.in_index(|| keys.next_key(statement))?
+            && !fetch(key, &mut meter)?
         {}
         Ok(())
     }

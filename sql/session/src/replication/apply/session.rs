@@ -126,7 +126,7 @@ impl WorkerSession {
                 progress.bytes_processed.add(data.len() as u64);
                 copy.push(&data)?;
             }
-            runner.context.count_written(plan.planned.kind, copy.finish(statement)?);
+            copy.finish(statement)?;
             progress
         };
         if has_new_trees {

@@ -62,6 +62,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::containers::range::USER_DEFINED,
     crate::functions::strings::regexp::FUNCTIONS,
     crate::functions::system::session::FUNCTIONS,
+    crate::functions::system::usage::FUNCTIONS,
     crate::functions::system::ingest::FUNCTIONS,
     crate::functions::extensions::cron::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,

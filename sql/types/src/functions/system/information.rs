@@ -1,6 +1,7 @@
 //! Server and session state that functions and system views read: sessions, settings, locks and sizes.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
 use alluvium_storage::{Lsn, TreeId};
 
 use crate::{DataType, TypeLookup};
@@ -45,13 +46,17 @@ pub trait SystemInformation: Send + Sync {
     fn columnar_tables(&self) -> Vec<EngineTable> {
         Vec::new()
     }
-    /// Transactions that have committed and been rolled back in a database since the server started.
-    fn transactions(&self, database: Oid) -> Option<(i64, i64)> {
-        None
+    /// The counters of a table or an index of the session's database, from the transactions that have ended.
+    fn relation_usage(&self, relation: Oid) -> Counters {
+        Counters::default()
     }
-    /// Rows that ended transactions have inserted, updated and deleted in a database since the server started.
-    fn written_rows(&self, _database: Oid) -> [i64; 3] {
-        [0; 3]
+    /// The counters of a database.
+    fn database_usage(&self, database: Oid) -> DatabaseUsage {
+        DatabaseUsage::default()
+    }
+    /// The page reads of all databases.
+    fn io_usage(&self) -> IoUsage {
+        IoUsage::default()
     }
     /// The value of a setting, as SHOW prints it.
     fn setting(&self, name: &str) -> Result<String> {

@@ -13,3 +13,4 @@ pub(crate) mod session;
 pub(crate) mod session_function;
 pub mod subscription_status;
 pub(crate) mod trigger;
+pub(crate) mod usage;

@@ -130,8 +130,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::HasParameterPrivilege, &[T::TEXT, T::TEXT], T::BOOL),
     session(F::HasParameterPrivilege, &[T::NAME, T::TEXT, T::TEXT], T::BOOL),
     session(F::HasParameterPrivilege, &[T::OID, T::TEXT, T::TEXT], T::BOOL),
-    session(F::PgStatGetDeadTuples, &[T::OID], T::INT8),
-    session(F::PgStatGetLiveTuples, &[T::OID], T::INT8),
     session(F::PgIndexesSize, &[T::REGCLASS], T::INT8).volatile(),
     session(F::PgTotalRelationSize, &[T::REGCLASS], T::INT8).volatile(),
     session(F::PgDatabaseSize, &[T::NAME], T::INT8).volatile(),

@@ -1,0 +1,156 @@
+//! The counters of tables, indexes and databases, with the meanings of PostgreSQL's cumulative statistics.
+
+use std::ops::{AddAssign, Index, IndexMut};
+
+/// A table, and the index through which it is read. Both are OIDs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct AccessPath {
+    pub table: u32,
+    /// 0: the table itself is scanned or written.
+    pub index: u32,
+}
+
+impl AccessPath {
+    /// The path without an index.
+    #[inline]
+    pub fn of_table(table: u32) -> Self {
+        Self { table, index: 0 }
+    }
+}
+
+/// One of the [`Counters`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counter {
+    /// Sequential scans of a table, or searches of an index.
+    Scans,
+    /// The rows or entries that those have read, before any filter.
+    Returned,
+    /// Rows that were read by the keys from an index. Those of a bitmap scan count for the table.
+    Fetched,
+    Inserted,
+    Updated,
+    Deleted,
+    /// Uses of the table's pages in memory.
+    TableHits,
+    /// The table's pages that were not in memory.
+    TableReads,
+    /// Uses of the index's pages in memory.
+    IndexHits,
+    /// The index's pages that were not in memory.
+    IndexReads,
+}
+
+/// The counters of an [`AccessPath`], a relation or a database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters([u64; Counter::IndexReads as usize + 1]);
+
+impl Counters {
+    /// Some counters; the others are 0.
+    pub fn of<const N: usize>(counts: [(Counter, u64); N]) -> Self {
+        let mut counters = Self::default();
+        counts.into_iter().for_each(|(counter, count)| counters[counter] = count);
+        counters
+    }
+
+    /// The counters of a path, by the OIDs of the relations that they belong to.
+    pub fn by_relation(mut self, path: AccessPath) -> impl Iterator<Item = (u32, Self)> {
+        if path.index == 0 {
+            return std::iter::once((path.table, self)).chain(None);
+        }
+        let pages = [Counter::TableHits, Counter::TableReads].map(|page| (page, std::mem::take(&mut self[page])));
+        std::iter::once((path.table, Self::of(pages))).chain(Some((path.index, self)))
+    }
+
+    /// Adds pages of the table.
+    #[inline]
+    pub fn add_table_pages(&mut self, pages: Pages) {
+        self[Counter::TableHits] += pages.hits;
+        self[Counter::TableReads] += pages.reads;
+    }
+
+    /// Adds pages of the index.
+    #[inline]
+    pub fn add_index_pages(&mut self, pages: Pages) {
+        self[Counter::IndexHits] += pages.hits;
+        self[Counter::IndexReads] += pages.reads;
+    }
+}
+
+impl Index<Counter> for Counters {
+    type Output = u64;
+
+    #[inline]
+    fn index(&self, counter: Counter) -> &u64 {
+        &self.0[counter as usize]
+    }
+}
+
+impl IndexMut<Counter> for Counters {
+    #[inline]
+    fn index_mut(&mut self, counter: Counter) -> &mut u64 {
+        &mut self.0[counter as usize]
+    }
+}
+
+impl AddAssign for Counters {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, more)| *own = own.wrapping_add(more));
+    }
+}
+
+/// Uses of pages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pages {
+    /// Of pages in memory.
+    pub hits: u64,
+    /// Of pages from the disk cache, a cache node or a page server.
+    pub reads: u64,
+}
+
+/// The counts of some sessions that belong to no relation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionCounts {
+    pub pages: Pages,
+    /// The waits for pages that were not in memory, microseconds.
+    pub read_wait_us: u64,
+    /// Statements that were ended to break a deadlock.
+    pub deadlocks: u64,
+}
+
+impl AddAssign for SessionCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.pages.hits += other.pages.hits;
+        self.pages.reads += other.pages.reads;
+        self.read_wait_us += other.read_wait_us;
+        self.deadlocks += other.deadlocks;
+    }
+}
+
+/// A row of `pg_stat_database`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DatabaseUsage {
+    /// The sums over its tables and indexes, including dropped ones.
+    pub relations: Counters,
+    pub counts: SessionCounts,
+    /// Transactions of clients.
+    pub committed: u64,
+    /// Transactions of clients.
+    pub rolled_back: u64,
+    /// Sessions that clients have begun.
+    pub sessions: u64,
+    pub temporary_files: u64,
+    pub temporary_bytes: u64,
+    /// The last reset, microseconds since 2000-01-01 UTC; `None` if there was none.
+    pub reset_us: Option<i64>,
+}
+
+/// The rows of `pg_stat_io`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IoUsage {
+    pub clients: SessionCounts,
+    /// The server's own sessions, such as those of automatic ANALYZE and of subscriptions.
+    pub background: SessionCounts,
+    /// As [`DatabaseUsage::reset_us`].
+    pub reset_us: Option<i64>,
+}

@@ -1,0 +1,111 @@
+//! The functions `pg_stat_get_…`, which read single counters of tables, indexes and databases. They give 0 for an unknown OID.
+
+use alluvium_base::error::Result;
+use alluvium_base::usage::{Counter, Counters};
+use alluvium_types::Datum;
+use alluvium_types::functions::system::information::{AnalyzeRuns, SystemInformation};
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use hashbrown::HashMap;
+
+use crate::{Catalog, Oid, Table};
+
+const HITS: &[Counter] = &[Counter::TableHits, Counter::IndexHits];
+const BLOCKS: &[Counter] = &[Counter::TableHits, Counter::TableReads, Counter::IndexHits, Counter::IndexReads];
+
+/// Calls such a function; `None` if it is none of them.
+pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Option<Datum>> {
+    let (&[Datum::Oid(oid)], information) = (args, context.session.system_information()) else { return Ok(None) };
+    let ended = |counters| sum(information.relation_usage(oid), counters);
+    let running = |counters| sum(transaction_usage(context).remove(&oid).unwrap_or_default(), counters);
+    let database = || information.database_usage(oid);
+    Ok(Some(match function {
+        F::PgStatGetNumscans => ended(&[Counter::Scans]),
+        F::PgStatGetTuplesReturned => ended(&[Counter::Returned]),
+        F::PgStatGetTuplesFetched => ended(&[Counter::Fetched]),
+        F::PgStatGetTuplesInserted => ended(&[Counter::Inserted]),
+        F::PgStatGetTuplesUpdated => ended(&[Counter::Updated]),
+        F::PgStatGetTuplesDeleted => ended(&[Counter::Deleted]),
+        F::PgStatGetBlocksFetched => ended(BLOCKS),
+        F::PgStatGetBlocksHit => ended(HITS),
+        F::PgStatGetXactNumscans => running(&[Counter::Scans]),
+        F::PgStatGetXactTuplesReturned => running(&[Counter::Returned]),
+        F::PgStatGetXactTuplesFetched => running(&[Counter::Fetched]),
+        F::PgStatGetXactTuplesInserted => running(&[Counter::Inserted]),
+        F::PgStatGetXactTuplesUpdated => running(&[Counter::Updated]),
+        F::PgStatGetXactTuplesDeleted => running(&[Counter::Deleted]),
+        F::PgStatGetXactBlocksFetched => running(BLOCKS),
+        F::PgStatGetXactBlocksHit => running(HITS),
+        // Rows have no dead versions and no chains of them, and there is no vacuum.
+        F::PgStatGetDeadTuples
+        | F::PgStatGetTuplesHotUpdated
+        | F::PgStatGetXactTuplesHotUpdated
+        | F::PgStatGetInsSinceVacuum
+        | F::PgStatGetVacuumCount
+        | F::PgStatGetAutovacuumCount => Datum::Int8(0),
+        F::PgStatGetLastVacuumTime | F::PgStatGetLastAutovacuumTime => Datum::Null,
+        F::PgStatGetLiveTuples => Datum::Int8(catalog.table(oid).map_or(0, |table| live_rows(table, information))),
+        F::PgStatGetModSinceAnalyze => count(information.table_analyses(oid)?.changed_rows),
+        F::PgStatGetAnalyzeCount => Datum::Int8(information.table_analyses(oid)?.manual.count),
+        F::PgStatGetAutoanalyzeCount => Datum::Int8(information.table_analyses(oid)?.automatic.count),
+        F::PgStatGetLastAnalyzeTime => last_run(information.table_analyses(oid)?.manual),
+        F::PgStatGetLastAutoanalyzeTime => last_run(information.table_analyses(oid)?.automatic),
+        F::PgStatGetDbNumbackends => {
+            Datum::Int4(information.activity().iter().filter(|session| session.database == oid).count() as i32)
+        }
+        F::PgStatGetDbXactCommit => count(database().committed),
+        F::PgStatGetDbXactRollback => count(database().rolled_back),
+        F::PgStatGetDbBlocksFetched => {
+            let pages = database().counts.pages;
+            count(pages.hits + pages.reads)
+        }
+        F::PgStatGetDbBlocksHit => count(database().counts.pages.hits),
+        F::PgStatGetDbBlkReadTime => Datum::Float8(database().counts.read_wait_us as f64 / 1e3),
+        F::PgStatGetDbTuplesReturned => count(database().relations[Counter::Returned]),
+        F::PgStatGetDbTuplesFetched => count(database().relations[Counter::Fetched]),
+        F::PgStatGetDbTuplesInserted => count(database().relations[Counter::Inserted]),
+        F::PgStatGetDbTuplesUpdated => count(database().relations[Counter::Updated]),
+        F::PgStatGetDbTuplesDeleted => count(database().relations[Counter::Deleted]),
+        F::PgStatGetDbTempFiles => count(database().temporary_files),
+        F::PgStatGetDbTempBytes => count(database().temporary_bytes),
+        F::PgStatGetDbDeadlocks => count(database().counts.deadlocks),
+        F::PgStatGetDbSessions => count(database().sessions),
+        F::PgStatGetDbStatResetTime if catalog.database(oid).is_none() => Datum::Null,
+        F::PgStatGetDbStatResetTime => counted_since(database().reset_us, context),
+        _ => return Ok(None),
+    }))
+}
+
+/// A counter as a `bigint`.
+pub(crate) fn count(count: u64) -> Datum {
+    Datum::Int8(count.cast_signed())
+}
+
+fn sum(all: Counters, counters: &[Counter]) -> Datum {
+    count(counters.iter().map(|counter| all[*counter]).sum())
+}
+
+/// The counters of the running transaction, by relation.
+pub(crate) fn transaction_usage(context: &EvalContext) -> HashMap<Oid, Counters> {
+    let mut relations = HashMap::<Oid, Counters>::new();
+    if let Some(interrupt) = context.session.interrupt() {
+        interrupt.usage.visit_transaction(|oid, more| *relations.entry(oid).or_default() += more);
+    }
+    relations
+}
+
+/// The number of rows of a table, estimated from its tree.
+pub(crate) fn live_rows(table: &Table, information: &dyn SystemInformation) -> i64 {
+    let analysed = table.statistics.as_ref().map(|statistics| statistics.rows);
+    information.tree_rows(table.tree).or(analysed).map_or(0, |rows| rows as i64)
+}
+
+/// The time of the last run since the counters were reset.
+pub(crate) fn last_run(runs: AnalyzeRuns) -> Datum {
+    runs.last_us.filter(|_| runs.count > 0).map_or(Datum::Null, Datum::Timestamptz)
+}
+
+/// The time of the last reset, or else that of the server's start; null without a session.
+pub(crate) fn counted_since(reset_us: Option<i64>, context: &EvalContext) -> Datum {
+    let started = || context.session.call(F::PgPostmasterStartTime, &[], context).unwrap_or_default();
+    reset_us.map_or_else(started, Datum::Timestamptz)
+}

@@ -1,0 +1,87 @@
+//! [`RelationTotals`]: the counters of relations by OID, which forgets those that have been dropped.
+
+use alluvium_base::usage::Counters;
+use alluvium_catalog::Oid;
+use hashbrown::HashMap;
+
+/// The least number of new relations between two searches for dropped ones.
+const MIN_GROWTH: usize = 32;
+
+#[derive(Default)]
+struct Entry {
+    counters: Counters,
+    /// The last search has not found the relation, and it has not been used since.
+    is_missing: bool,
+}
+
+/// See the module. It has at most three entries for each relation that exists, and twice [`MIN_GROWTH`].
+#[derive(Default)]
+pub(super) struct RelationTotals {
+    entries: HashMap<Oid, Entry>,
+    /// The size beyond which the next search is due, less [`MIN_GROWTH`].
+    limit: usize,
+}
+
+impl RelationTotals {
+    pub(super) fn add(&mut self, relation: Oid, more: Counters) {
+        let entry = self.entries.entry(relation).or_default();
+        entry.counters += more;
+        entry.is_missing = false;
+    }
+
+    pub(super) fn get(&self, relation: Oid) -> Counters {
+        self.entries.get(&relation).map(|entry| entry.counters).unwrap_or_default()
+    }
+
+    /// Resets one relation, or all.
+    pub(super) fn reset(&mut self, relation: Option<Oid>) {
+        match relation {
+            Some(relation) => drop(self.entries.remove(&relation)),
+            None => *self = Self::default(),
+        }
+    }
+
+    /// Whether it has grown enough for [`RelationTotals::prune`].
+    pub(super) fn is_due(&self) -> bool {
+        self.entries.len() > self.limit + MIN_GROWTH
+    }
+
+    /// Forgets the relations that two searches in a row have not found. One is not enough: the catalog may lack the newest commits.
+    pub(super) fn prune(&mut self, exists: impl Fn(Oid) -> bool) {
+        let mut found = 0;
+        self.entries.retain(|relation, entry| {
+            let was_missing = std::mem::replace(&mut entry.is_missing, !exists(*relation));
+            found += usize::from(!entry.is_missing);
+            !(was_missing && entry.is_missing)
+        });
+        self.limit = self.entries.len() + found;
+        self.entries.shrink_to(self.limit + MIN_GROWTH);
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::usage::Counter;
+
+    use super::*;
+
+    #[test]
+    fn dropped_relations_are_forgotten_and_new_ones_are_not() {
+        const LASTING: Oid = 1000;
+        let (mut totals, one) = (RelationTotals::default(), Counters::of([(Counter::Scans, 1)]));
+        for newest in 0..100_000 {
+            totals.add(newest, one);
+            if totals.is_due() {
+                totals.prune(|relation| relation < LASTING && relation != newest);
+            }
+            assert_eq!(totals.get(newest), one);
+            assert!(totals.len() <= 3 * LASTING as usize + 2 * (MIN_GROWTH + 1), "{}", totals.len());
+        }
+        assert!((0..LASTING).all(|relation| totals.get(relation) == one));
+    }
+}
