@@ -207,9 +207,9 @@ impl Server {
         self.engine.as_ref().map_or_else(Vec::new, |engine| engine.tables())
     }
 
-    /// Statement statistics since startup or the last reset.
+    /// The statistics of clients' statements since startup or the last reset. They include the work of nested ones.
     pub fn statement_totals(&self) -> Vec<StatementTotals> {
-        self.statements.all()
+        self.statements.all().into_iter().filter(|totals| !totals.is_nested).collect()
     }
 
     /// The same with a limit to what the hash tables of all statements may take together.
@@ -268,6 +268,7 @@ pub struct Session {
     receipt: Option<Box<jobs::receipt::Receipt>>,
     /// The running request, if its end may have to be logged.
     logged: Option<monitoring::statement_log::LoggedRequest>,
+    uncommitted: Option<monitoring::timing::Uncommitted>,
 }
 
 impl Session {
@@ -293,6 +294,7 @@ impl Session {
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
         self.receipt = None;
+        self.count_without_commit();
         self.end_attempts();
         self.portals.clear();
         self.context.cursors.retain(|_| false);

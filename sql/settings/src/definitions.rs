@@ -216,6 +216,12 @@ const OWN: &[Definition] = &[
     internal("max_identifier_length", "63", "Maximum identifier length in bytes."),
     internal("max_index_keys", "32", "Maximum number of columns in an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
+    superuser(user(
+        "pg_stat_statements.track",
+        Kind::Enum(&["none", "top", "all"]),
+        "top",
+        "The statements that pg_stat_statements counts: none, those of clients, or also those of routines and triggers.",
+    )),
     user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
@@ -318,6 +324,7 @@ const UNREAD_BY_PLANNING: &[&str] = &[
     "log_min_duration_statement",
     "log_min_error_statement",
     "log_statement",
+    "pg_stat_statements.track",
     "plan_cache_mode",
     "role",
     "search_path",

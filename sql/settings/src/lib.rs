@@ -129,6 +129,17 @@ pub struct Typed {
     pub max_lag_ms: u64,
     /// Whether a commit is acknowledged only when it is durable.
     pub synchronous_commit: bool,
+    pub tracked_statements: TrackedStatements,
+}
+
+/// The values of `pg_stat_statements.track`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrackedStatements {
+    None,
+    /// Those of clients.
+    Top,
+    /// Also nested ones.
+    All,
 }
 
 /// Options of the client's socket. Zero selects the operating system's default.

@@ -62,12 +62,6 @@ pub const LIMITED: &[Definition] = &[
         &["scram-sha-256"],
         "Passwords are stored as SCRAM verifiers.",
     ),
-    superuser(limited(
-        "pg_stat_statements.track",
-        Kind::Enum(&["none", "top", "all"]),
-        &["top"],
-        "The statements of clients are counted, and not those inside routines.",
-    )),
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),

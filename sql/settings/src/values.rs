@@ -11,7 +11,7 @@ use alluvium_types::text::encoding::Encoding;
 
 use super::{
     Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,
-    Typed, Unit,
+    TrackedStatements, Typed, Unit,
 };
 
 /// `application_name` is cut at this length, as in PostgreSQL. `pg_stat_activity` copies that of every session.
@@ -61,6 +61,7 @@ pub fn defaults() -> Typed {
         as_of: None,
         max_lag_ms: 0,
         synchronous_commit: true,
+        tracked_statements: TrackedStatements::Top,
     }
 }
 
@@ -179,6 +180,14 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "log_duration" => field(text == "on", |typed| &mut typed.log.durations),
         "log_min_duration_statement" => field(u64::try_from(number()).ok(), |typed| &mut typed.log.min_duration_ms),
         "log_min_error_statement" => field(!matches!(text, "log" | "fatal" | "panic"), |typed| &mut typed.log.errors),
+        "pg_stat_statements.track" => {
+            let value = match text {
+                "none" => TrackedStatements::None,
+                "all" => TrackedStatements::All,
+                _ => TrackedStatements::Top,
+            };
+            field(value, |typed| &mut typed.tracked_statements)
+        }
         "log_statement" => {
             let value = match text {
                 "ddl" => Some(StatementClass::Definition),

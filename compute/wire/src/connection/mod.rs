@@ -597,7 +597,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Awaits the durability of a commit that the client is about to hear of.
     async fn await_commit(&mut self) -> Result<()> {
-        let Some(lsn) = self.session.take_commit_lsn() else { return Ok(()) };
+        if let Some(lsn) = self.session.take_commit_lsn() {
+            self.await_durable(lsn).await?;
+        }
+        self.session.count_commit();
+        Ok(())
+    }
+
+    async fn await_durable(&mut self, lsn: alluvium_storage::Lsn) -> Result<()> {
         let durable = self.session.context().server.store.wait_durable(lsn);
         let interrupt = &self.hooks.interrupt;
         let _wait = interrupt.waiting(Wait::Log);

@@ -336,7 +336,7 @@ fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
         row!(rows,
             local_disk_blks_read: disk, cache_node_blks_read: cache_nodes, page_server_blks_read: page_servers,
             round_trips: totals.reads.round_trips as i64,
-            userid: totals.role, dbid: totals.database, toplevel: true, queryid: visible.then_some(totals.id),
+            userid: totals.role, dbid: totals.database, toplevel: !totals.is_nested, queryid: visible.then_some(totals.id),
             query: query, calls: totals.calls, total_exec_time: totals.total_ms, min_exec_time: totals.least_ms,
             max_exec_time: totals.most_ms, mean_exec_time: totals.mean_ms, stddev_exec_time: totals.deviation_ms(),
             rows: totals.rows, plans: none, total_plan_time: no_time, min_plan_time: no_time, max_plan_time: no_time,

@@ -5,4 +5,5 @@ pub(crate) mod inspection;
 pub(crate) mod signals;
 pub(crate) mod statement_log;
 pub(crate) mod statement_statistics;
+pub(crate) mod timing;
 pub(crate) mod usage;

@@ -33,8 +33,20 @@ impl Shaped {
     }
 }
 
-/// Role and database by OID, and the statement.
-type Key = (u32, u32, i64);
+/// One execution of a statement.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Call {
+    pub role: u32,
+    pub database: u32,
+    pub is_nested: bool,
+    pub spent_us: i64,
+    /// The rows that it has returned or changed.
+    pub rows: u64,
+    pub reads: PageReads,
+}
+
+/// Role and database by OID, the statement, and whether it is nested.
+type Key = (u32, u32, i64, bool);
 
 /// The server's statements since its start, or since they were last reset.
 #[derive(Default)]
@@ -51,21 +63,23 @@ struct Pending {
 }
 
 impl StatementStatistics {
-    /// Adds an execution by a process that took so long and returned or changed so many rows.
-    pub(crate) fn add(
-        &self,
-        process: u32,
-        (role, database): (u32, u32),
-        shaped: &Shaped,
-        ms: f64,
-        rows: u64,
-        reads: PageReads,
-    ) {
+    /// Adds an execution by a process.
+    pub(crate) fn add(&self, process: u32, shaped: &Shaped, call: &Call) {
+        let &Call { role, database, is_nested, spent_us, rows, reads } = call;
+        let ms = spent_us as f64 / 1e3;
         let pending = &mut *self.pending.lock(process);
-        let totals = pending.totals.entry((role, database, shaped.id)).or_insert_with(|| {
+        let totals = pending.totals.entry((role, database, shaped.id, is_nested)).or_insert_with(|| {
             pending.bytes += size_of::<(Key, StatementTotals)>() + shaped.text.len();
             let (id, text) = (shaped.id, shaped.text.clone());
-            StatementTotals { role, database, id, text, least_ms: f64::INFINITY, ..StatementTotals::default() }
+            StatementTotals {
+                role,
+                database,
+                id,
+                is_nested,
+                text,
+                least_ms: f64::INFINITY,
+                ..StatementTotals::default()
+            }
         });
         // Welford's sums: the deviation does not drown in the total.
         let before = ms - totals.mean_ms;
@@ -141,11 +155,15 @@ impl StatementStatistics {
 mod tests {
     use super::*;
 
+    fn call(role: u32, ms: f64, rows: u64) -> Call {
+        Call { role, spent_us: (ms * 1e3) as i64, rows, ..Call::default() }
+    }
+
     #[test]
     fn statements_of_one_shape_are_one() {
         let statistics = StatementStatistics::default();
         for (text, ms) in [("SELECT 1 FROM t WHERE a = 'x'", 1.0), ("SELECT 2 FROM t WHERE a = 'y'", 3.0)] {
-            statistics.add(1, (10, 5), &Shaped::new(text), ms, 2, PageReads::default());
+            statistics.add(1, &Shaped::new(text), &call(10, ms, 2));
         }
         let all = statistics.all();
         let [one] = all.as_slice() else { panic!("{all:?}") };
@@ -162,12 +180,12 @@ mod tests {
     fn the_totals_of_sessions_are_merged() {
         let (statistics, shaped) = (StatementStatistics::default(), Shaped::new("SELECT"));
         for (process, ms) in [(1, 1.0), (1, 3.0), (2, 5.0), (2, 7.0)] {
-            statistics.add(process, (1, 1), &shaped, ms, 1, PageReads::default());
+            statistics.add(process, &shaped, &call(1, ms, 1));
         }
         let one = statistics.all().remove(0);
         assert_eq!((one.calls, one.rows, one.total_ms, one.least_ms, one.most_ms), (4, 4, 16.0, 1.0, 7.0));
         assert_eq!((one.mean_ms, one.squares), (4.0, 20.0));
-        statistics.add(3, (1, 1), &shaped, 1.0, 1, PageReads::default());
+        statistics.add(3, &shaped, &call(1, 1.0, 1));
         statistics.reset([0; 3]);
         assert!(statistics.all().is_empty());
     }
@@ -176,9 +194,9 @@ mod tests {
     fn those_that_run_most_stay() {
         let statistics = StatementStatistics::default();
         let often = Shaped::new("SELECT often");
-        (0..10).for_each(|_| statistics.add(1, (1, 1), &often, 1.0, 1, PageReads::default()));
+        (0..10).for_each(|_| statistics.add(1, &often, &call(1, 1.0, 1)));
         for number in 0..2 * SHARDS * MAX_STATEMENTS {
-            statistics.add(1, (1, 1), &Shaped::new(&format!("SELECT c{number}")), 1.0, 1, PageReads::default());
+            statistics.add(1, &Shaped::new(&format!("SELECT c{number}")), &call(1, 1.0, 1));
         }
         assert!(statistics.pending.lock(1).bytes <= MAX_PENDING_BYTES);
         let all = statistics.all();

@@ -52,7 +52,7 @@ impl Nested<'_> {
         let (call, mut row) = (plan.procedure()?, Row::new());
         let context = Arc::clone(&self.runner.context);
         let function = context.callable(&call)?;
-        NestedRows { columns: None, rows: self.start(&plan, values)? }.next(&mut row)?;
+        NestedRows::new(None, self.start(&plan, values)?).next(&mut row)?;
         let Some(Datum::Record(args)) = row.pop() else { return Err(SqlError::internal("a CALL has no arguments")) };
         let eval = Arc::clone(&self.eval);
         let invocation = Invocation { function: &function, call: &call, args: &args.values, eval: &eval };

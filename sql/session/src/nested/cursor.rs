@@ -106,11 +106,13 @@ impl Nested<'_> {
         may_commit: bool,
     ) -> Result<NestedRows> {
         if may_commit && self.may_commit && is_plannable(&statement.parsed.ast) {
-            // This also prepares the statement again if its plan is out of date.
-            self.generic_plan(statement)?;
-            let query = CursorQuery { prepared: self.prepare(statement, false)?, table: None, locks_rows: false };
-            let cursor = self.open_query(None, Some(false), statement, &query, values)?;
-            return self.pinned(cursor);
+            return self.timed(statement, |nested| {
+                // This also prepares the statement again if its plan is out of date.
+                nested.generic_plan(statement)?;
+                let query = CursorQuery { prepared: nested.prepare(statement, false)?, table: None, locks_rows: false };
+                let cursor = nested.open_query(None, Some(false), statement, &query, values)?;
+                nested.pinned(cursor)
+            });
         }
         let outer = std::mem::replace(&mut self.forbids_commit, true);
         let rows = self.run(statement, values);
@@ -124,6 +126,6 @@ impl Nested<'_> {
             (Fetching::of(&cursor, FetchDirection::ForwardAll, false, &self.eval)?, cursor.columns.clone());
         cursor.pinned.store(true, Ordering::Relaxed);
         let pin = Pin { cursor, context: self.runner.context.clone() };
-        Ok(NestedRows { columns: Some(columns), rows: Rows::Loop { fetching, _pin: pin } })
+        Ok(NestedRows::new(Some(columns), Rows::Loop { fetching, _pin: pin }))
     }
 }

@@ -155,7 +155,7 @@ impl Host for Nested<'_> {
     fn fetch(&mut self, cursor: &str, direction: FetchDirection) -> Result<Box<dyn Rows>> {
         let cursor = self.runner.context.cursors.require(cursor)?;
         let rows = super::Rows::Fetch(Fetching::of(&cursor, direction, false, &self.eval)?);
-        Ok(Box::new(NestedRows { columns: Some(cursor.columns.clone()), rows }))
+        Ok(Box::new(NestedRows::new(Some(cursor.columns.clone()), rows)))
     }
 
     fn loop_over_cursor(&mut self, cursor: &str) -> Result<Box<dyn Rows>> {

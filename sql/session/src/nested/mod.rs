@@ -11,7 +11,7 @@ mod transaction;
 mod utility;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
@@ -28,6 +28,8 @@ use parking_lot::Mutex;
 pub(crate) use self::call::procedure_columns;
 pub(crate) use self::procedural::{Instances, in_source};
 use super::cursors::cursor::{CursorQuery, Fetching};
+use super::monitoring::statement_statistics::Shaped;
+use super::monitoring::timing::NestedTiming;
 use super::runner::{Runner, Savepoint, Source};
 use super::statements::plan_dependencies::PlanEnvironment;
 use super::statements::prepared::{CachedPlan, is_plannable};
@@ -52,6 +54,7 @@ pub(crate) struct NestedStatement {
     arguments: Option<Box<NestedStatement>>,
     /// The same as the query of a cursor.
     cursor: Mutex<Option<Arc<CursorQuery>>>,
+    shaped: OnceLock<Shaped>,
 }
 
 impl NestedStatement {
@@ -63,7 +66,15 @@ impl NestedStatement {
             }
             _ => None,
         };
-        Self { parsed, types, variables, prepared: Mutex::default(), cursor: Mutex::default(), arguments }
+        Self {
+            parsed,
+            types,
+            variables,
+            prepared: Mutex::default(),
+            cursor: Mutex::default(),
+            shaped: OnceLock::new(),
+            arguments,
+        }
     }
 
     /// Its parameters with these values.
@@ -86,6 +97,7 @@ pub(crate) struct NestedRows {
     /// `None` if the statement returns no rows.
     pub columns: Option<Arc<[OutputColumn]>>,
     rows: Rows,
+    timing: Option<Box<NestedTiming>>,
 }
 
 enum Rows {
@@ -104,27 +116,39 @@ enum Rows {
 }
 
 impl NestedRows {
+    fn new(columns: Option<Arc<[OutputColumn]>>, rows: Rows) -> Self {
+        Self { columns, rows, timing: None }
+    }
+
     /// Rows that exist already.
     pub fn listed(columns: Option<Arc<[OutputColumn]>>, rows: Vec<Row>) -> Self {
-        Self { columns, rows: Rows::Listed(rows.into(), None) }
+        Self::new(columns, Rows::Listed(rows.into(), None))
     }
 
     /// The result of a statement that returns no rows, and has processed `count` of them.
     fn done(count: Option<u64>) -> Self {
-        Self { columns: None, rows: Rows::Listed(VecDeque::new(), count) }
+        Self::new(None, Rows::Listed(VecDeque::new(), count))
     }
 
     fn of(columns: Option<Arc<[OutputColumn]>>, source: Source) -> Self {
-        Self { columns, rows: Rows::Plan { source, _tables: None } }
+        Self::new(columns, Rows::Plan { source, _tables: None })
     }
 
     /// Puts the next row into `row`; false at the end.
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
-        match &mut self.rows {
+        let has_row = NestedTiming::measure(&mut self.timing, || match &mut self.rows {
             Rows::Plan { source, .. } => source.next(row),
             Rows::Fetch(fetching) | Rows::Loop { fetching, .. } => fetching.next(row),
             Rows::Listed(rows, _) => Ok(rows.pop_front().map(|next| *row = next).is_some()),
+        })?;
+        if has_row
+            && self.timing.is_some()
+            && self.rows_affected().is_none()
+            && let Some(timing) = &mut self.timing
+        {
+            timing.call.rows += 1;
         }
+        Ok(has_row)
     }
 
     /// The rows that the statement has changed or processed, if these are not the rows that it returns.
@@ -256,6 +280,27 @@ impl<'s> Nested<'s> {
 
     /// Starts any statement.
     pub fn run(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
+        self.timed(statement, |nested| nested.run_untimed(statement, values))
+    }
+
+    /// Starts a statement by `start`, and has it counted in `pg_stat_statements` if nested ones are.
+    #[inline]
+    fn timed(
+        &mut self,
+        statement: &NestedStatement,
+        start: impl FnOnce(&mut Self) -> Result<NestedRows>,
+    ) -> Result<NestedRows> {
+        let shaped = || statement.shaped.get_or_init(|| Shaped::new(&statement.parsed.text)).clone();
+        let mut timing = NestedTiming::new(&self.runner.context, shaped);
+        let mut rows = NestedTiming::measure(&mut timing, || start(self))?;
+        if let Some(mut timing) = timing {
+            timing.call.rows = rows.rows_affected().unwrap_or(0);
+            rows.timing = Some(timing);
+        }
+        Ok(rows)
+    }
+
+    fn run_untimed(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
         alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
             let rows = self.run_utility(statement, &values);
@@ -273,7 +318,7 @@ impl<'s> Nested<'s> {
         };
         // The statement may have waited for the lock of a table that another transaction has changed.
         self.refresh();
-        Ok(NestedRows { columns: prepared.columns.clone(), rows: self.start(&plan, values)? })
+        Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
     }
 
     /// Notes the prepared statements and portals of the session, if a plan reads them.

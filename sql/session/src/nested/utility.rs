@@ -58,7 +58,7 @@ impl Nested<'_> {
                 let plan = runner.locked_plan(&named.prepared, &values)?;
                 named.runs.note(&plan);
                 self.refresh();
-                return Ok(NestedRows { columns: named.prepared.columns.clone(), rows: self.start(&plan, values)? });
+                return Ok(NestedRows::new(named.prepared.columns.clone(), self.start(&plan, values)?));
             }
             Statement::Ddl(ddl)
                 if let Ddl::CreateTableAs(create) = &**ddl
@@ -113,7 +113,7 @@ impl Nested<'_> {
                 let cursor = context.cursors.require(&fetch.cursor.name)?;
                 let mut fetching = Fetching::of(&cursor, fetch.direction, fetch.moves, &self.eval)?;
                 if !fetch.moves {
-                    return Ok(NestedRows { columns: Some(cursor.columns.clone()), rows: Rows::Fetch(fetching) });
+                    return Ok(NestedRows::new(Some(cursor.columns.clone()), Rows::Fetch(fetching)));
                 }
                 let (mut count, mut row) = (0, Row::new());
                 while fetching.next(&mut row)? {
@@ -129,7 +129,7 @@ impl Nested<'_> {
             Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
                 let prepared = runner.prepare_current_of(&cursor.name, dml, parsed, parameters)?;
                 let plan = runner.locked_plan(&prepared, values)?;
-                return Ok(NestedRows { columns: prepared.columns.clone(), rows: self.start(&plan, values.clone())? });
+                return Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values.clone())?));
             }
             Statement::Discard(DiscardTarget::All) => {
                 let message = "DISCARD ALL cannot be executed from a function";

@@ -271,6 +271,11 @@ impl SessionContext {
         self.heavy.load(Ordering::Relaxed)
     }
 
+    /// Whether the transaction may have something to commit.
+    pub(super) fn may_have_written(&self) -> bool {
+        self.is_heavy() || self.holds_locks.load(Ordering::Relaxed)
+    }
+
     /// Protects tables from the session's own DDL while a query over them stays open: until the result is dropped.
     pub(super) fn use_tables(&self, tables: impl Iterator<Item = Oid>) -> Arc<[Oid]> {
         let tables: Arc<[Oid]> = tables.collect();

@@ -179,6 +179,7 @@ impl Server {
             allowance: u32::MAX,
             restart: Default::default(),
             logged: None,
+            uncommitted: None,
             receipt: None,
         })
     }

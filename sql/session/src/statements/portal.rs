@@ -361,6 +361,7 @@ impl Session {
     /// Execute message: runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
+        self.count_without_commit();
         // COMMIT takes its portal with it.
         let prepared = self
             .portals
@@ -382,10 +383,7 @@ impl Session {
             let space = tag.bytes().rposition(|byte| byte == b' ');
             let counted = space.and_then(|at| Some((&tag[..at], tag[at + 1..].parse::<u64>().ok()?)));
             if !prepared.unchecked {
-                let rows = counted.map_or(0, |(_, rows)| rows);
-                let (role, database) = (self.context.role(), self.context.activity.database_oid);
-                let (statements, process) = (&self.context.server.statements, self.context.activity.process);
-                statements.add(process, (role, database), prepared.shaped(), spent_us as f64 / 1e3, rows, reads);
+                self.count_statement(prepared, spent_us, counted.map_or(0, |(_, rows)| rows), reads);
             }
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
             if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {

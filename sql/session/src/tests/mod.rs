@@ -8,6 +8,7 @@ mod lookup_batches;
 mod notifications;
 mod plan_variants;
 mod planning_effort;
+mod statement_statistics;
 mod window_memory;
 
 use std::sync::Arc;

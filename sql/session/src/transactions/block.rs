@@ -439,6 +439,7 @@ impl Session {
     /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
     pub fn end_statement_group(&mut self) -> Result<()> {
         if self.has_implicit_transaction() {
+            self.begin_timing_commit();
             self.before_commit()?;
         }
         match std::mem::take(&mut self.block) {
@@ -452,6 +453,7 @@ impl Session {
 
     /// A statement failed: its writes go; an implicit transaction is rolled back, a block is failed.
     pub fn statement_failed(&mut self) {
+        self.count_without_commit();
         self.end_attempts();
         self.copy_in = None;
         self.context.abandon_slots();

@@ -19,6 +19,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, Datum, Row};
 
+use crate::monitoring::timing::NestedTiming;
 use crate::runner::{Frame, Runner};
 
 impl Runner {
@@ -113,8 +114,9 @@ impl Runner {
         }
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
+        let mut timing = NestedTiming::new(&self.context, || prepared.shaped().clone());
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
-            if execution.next(&mut Row::new())? {
+            if NestedTiming::measure(&mut timing, || execution.next(&mut Row::new()))? {
                 if key.missing
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?
                 {
@@ -130,7 +132,9 @@ impl Runner {
             // The table's defaults and checks run with the rights of its owner.
             let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
             execution.continue_triggers(triggers.take());
-            self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()))?;
+            let run = || self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()));
+            let rows = NestedTiming::measure(&mut timing, run)?;
+            timing.iter_mut().for_each(|timing| timing.call.rows = rows);
             let mut taken = execution.into_deleted_keys();
             *triggers = taken.as_mut().and_then(DeletedKeys::take_triggers);
             taken

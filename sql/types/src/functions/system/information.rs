@@ -186,6 +186,8 @@ pub struct StatementTotals {
     pub role: Oid,
     pub database: Oid,
     pub id: i64,
+    /// Whether routines, triggers or referential actions have run it, and not a client.
+    pub is_nested: bool,
     pub text: std::sync::Arc<str>,
     pub calls: i64,
     pub rows: i64,
