@@ -58,6 +58,7 @@ async fn the_past_has_its_own_rows_and_catalog() {
         ("CREATE TEMP TABLE other (n int)", "25006"),
         ("ANALYZE t", "25006"),
         ("VACUUM t", "25006"),
+        ("ALTER SYSTEM RESET ALL", "25006"),
         ("SELECT pg_export_snapshot()", "0A000"),
     ];
     expect(&client, &in_the_past).await;

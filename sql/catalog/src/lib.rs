@@ -101,6 +101,7 @@ pub use security::predefined::{
 pub use security::rights::{Access, denied};
 pub use security::role::{DefaultPrivileges, Membership, Role};
 pub use security::store::StoreAcl;
+pub use security::system_settings::SystemSettings;
 pub use snapshot::Catalog;
 pub use snapshot::footprint::{Charge, catalog_bytes};
 pub use snapshot::past::PastCatalog;

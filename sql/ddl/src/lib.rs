@@ -261,6 +261,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::AlterType(alter) => types::custom_type::alter_definition(work, alter),
         Ddl::AlterDomain(alter) => types::domain::alter(work, alter),
         Ddl::AlterDatabase(alter) => databases::database::alter(work, alter),
+        Ddl::AlterSystem(clause) => databases::system::alter(work, clause),
         Ddl::AlterRole(alter) => security::role::alter(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => security::policy::rename(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Trigger => trigger::rename(work, alter),

@@ -143,7 +143,7 @@ pub struct Server {
     history: Option<Arc<dyn History>>,
     slots: Option<Arc<alluvium_decoding::slots::Slots>>,
     stores: Option<Arc<dyn NamedStores>>,
-    /// Settings of every session, below those of its database and role.
+    /// Settings of every session, below those of ALTER SYSTEM, of its database and of its role.
     defaults: Vec<(String, String)>,
     auto_analyze: AutoAnalyzeSettings,
     step_sessions: maintenance::vector_indexes::StepSessions,
@@ -269,6 +269,8 @@ pub struct Session {
     /// The running request, if its end may have to be logged.
     logged: Option<monitoring::statement_log::LoggedRequest>,
     uncommitted: Option<monitoring::timing::Uncommitted>,
+    /// The version of the catalog up to which the settings have the values of ALTER SYSTEM.
+    settings_version: u64,
 }
 
 impl Session {

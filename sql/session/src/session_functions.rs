@@ -185,7 +185,8 @@ impl SessionFunctions for SessionContext {
             (F::PgExportSnapshot, []) => self.export_snapshot(),
             (F::PgIsInRecovery, []) => Ok(Datum::Bool(self.server.store.is_standby())),
             (F::PgPostmasterStartTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
-            (F::PgConfLoadTime, []) => Ok(Datum::Timestamptz(self.server.started_us)),
+            (F::PgConfLoadTime, []) => self.configuration_time(),
+            (F::PgReloadConf, []) => self.reload_configuration(),
             (F::PgCancelBackend, [Datum::Int4(process)]) => self.signal(*process, InterruptReason::UserCancel),
             (F::PgTerminateBackend, [Datum::Int4(process), Datum::Int8(wait_ms)]) => self.terminate(*process, *wait_ms),
             (F::PgTerminateBackend, [Datum::Int4(process)]) => self.signal(*process, InterruptReason::Shutdown),
@@ -664,7 +665,7 @@ impl SystemInformation for SessionContext {
                 let value = settings.raw(definition.name);
                 Setting {
                     name: definition.name.to_owned(),
-                    source: if value == definition.default { "default" } else { "session" }.to_owned(),
+                    source: settings.source(definition.name).as_str().to_owned(),
                     value: value.to_owned(),
                     unit: unit.map(str::to_owned),
                     category: "Alluvium".to_owned(),

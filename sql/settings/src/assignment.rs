@@ -1,10 +1,10 @@
-//! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE and ALTER DATABASE.
+//! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE, DATABASE and SYSTEM.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::extensions;
 use alluvium_types::text::quote_identifier;
 
-use super::{Context, Definition, Kind, unrecognized, values};
+use super::{AS_OF, Context, Definition, Effect, Kind, unrecognized, values};
 
 /// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
 pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
@@ -39,6 +39,30 @@ pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
     };
     let message = format!("parameter \"{}\" cannot be changed{when}", definition.name);
     Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message))
+}
+
+/// The setting that ALTER SYSTEM names. 42704 if it is unknown, 55P02 if it describes the server or belongs to one session, and 0A000
+/// if it would have no effect or belongs to an application.
+pub fn system_definition(name: &str) -> Result<&'static Definition> {
+    let Some(definition) = Definition::find(name) else {
+        check_custom_name(name)?;
+        let error = SqlError::unsupported(format!("ALTER SYSTEM of the custom parameter \"{name}\""));
+        return Err(error.with_hint("Use ALTER DATABASE or ALTER ROLE."));
+    };
+    // A running client would go on in its old encoding.
+    let of_session = [AS_OF, "alluvium.read_after", "client_encoding", "role", "session_authorization"];
+    if definition.context == Context::Internal
+        || definition.is_transaction_mode()
+        || of_session.contains(&definition.name)
+    {
+        let message = format!("parameter \"{}\" cannot be changed", definition.name);
+        return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
+    }
+    if definition.effect == Effect::None {
+        let error = SqlError::unsupported(format!("ALTER SYSTEM of \"{}\"", definition.name));
+        return Err(error.with_detail("The parameter has no effect here."));
+    }
+    Ok(definition)
 }
 
 /// Checks the name of an application's setting. A misspelt setting of the server must not pass for one.

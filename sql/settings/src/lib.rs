@@ -20,6 +20,7 @@ mod logging;
 mod saved;
 mod server;
 mod setting;
+mod sources;
 mod values;
 
 #[cfg(test)]
@@ -39,6 +40,8 @@ use hashbrown::HashMap;
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;
 pub use setting::{Context, Definition, Effect, Kind, Unit};
+use sources::Origins;
+pub use sources::Source;
 pub use values::isolation;
 
 /// The settings of one session.
@@ -55,6 +58,7 @@ pub struct Settings {
     reset: HashMap<usize, Arc<str>>,
     /// The same for settings of extensions and applications.
     custom_reset: HashMap<String, Arc<str>>,
+    origins: Arc<Origins>,
     changed_reports: Vec<usize>,
     /// Rises with every change.
     changes: u64,
@@ -76,6 +80,8 @@ struct Values {
     /// Shared with the copies that savepoints keep.
     texts: Arc<Vec<Arc<str>>>,
     typed: Typed,
+    /// The positions of those that SET has given a value for the session.
+    assigned: Arc<Vec<usize>>,
     /// Names with a dot: those of extensions and applications.
     custom: HashMap<String, Arc<str>>,
 }
@@ -176,7 +182,7 @@ pub enum MessageLevel {
 impl Default for Settings {
     fn default() -> Self {
         let texts = Arc::new(DEFINITIONS.iter().map(|definition| Arc::from(definition.default)).collect());
-        let mut current = Values { texts, typed: values::defaults(), custom: HashMap::new() };
+        let mut current = Values { texts, typed: values::defaults(), assigned: Arc::default(), custom: HashMap::new() };
         for (position, definition) in DEFINITIONS.iter().enumerate() {
             let (_, apply) = values::check(definition, definition.default).expect("defaults are valid");
             apply.into_iter().for_each(|apply| apply(&mut current.typed));
@@ -189,6 +195,7 @@ impl Default for Settings {
             at_begin: None,
             reset: HashMap::new(),
             custom_reset: HashMap::new(),
+            origins: Arc::default(),
             changed_reports: Vec::new(),
             changes: 0,
             roles: HashMap::new(),
@@ -233,6 +240,7 @@ impl Settings {
             }
             Scope::Startup => {
                 self.reset.insert(position, text.clone());
+                Origins::note(&mut self.origins, position, Source::Client);
             }
             Scope::Session => {
                 self.remember();
@@ -243,6 +251,7 @@ impl Settings {
                 self.after_transaction.entry(position).or_insert_with(|| self.current.texts[position].clone());
             }
         }
+        self.note_assigned(position, scope, true);
         self.assign(position, text, apply);
         Ok(())
     }
@@ -333,7 +342,11 @@ impl Settings {
         if name.eq_ignore_ascii_case("session_authorization") {
             self.reset("role", scope)?;
         }
-        self.set(name, &self.reset_value(name), scope)
+        self.set(name, &self.reset_value(name), scope)?;
+        if let Some(position) = definitions::position(name) {
+            self.note_assigned(position, scope, false);
+        }
+        Ok(())
     }
 
     /// Raises [`Settings::changes`], for a change of something that is derived together with the settings.
@@ -353,6 +366,7 @@ impl Settings {
             let kept = definition.is_transaction_mode() || matches!(definition.name, "role" | "session_authorization");
             if matches!(definition.context, Context::User | Context::Superuser) && !kept {
                 let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(definition.default));
+                self.note_assigned(position, Scope::Session, false);
                 self.assign_checked(position, value);
             }
         }

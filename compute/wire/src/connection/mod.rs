@@ -9,8 +9,10 @@
 //! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
 //! A lock wait suspends the task, if the statement can be run again ([`Session::suspend_lock_waits`]).
 
+mod commit;
 mod copy;
 mod flush;
+mod reload;
 mod replication;
 mod restart;
 #[cfg(test)]
@@ -21,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{Interrupt, InterruptReason};
 use alluvium_session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use alluvium_syntax::ast::ParsedStatement;
@@ -31,7 +32,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 
-use super::client_gone::{self, Watched};
+use super::client_gone::Watched;
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
 use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
@@ -319,6 +320,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Mode::CopyIn { simple, .. } => return self.handle_copy(message, simple).await,
             _ => {}
         }
+        self.reload_settings(&message)?;
         match message {
             Frontend::Query(text) => self.query(text).await,
             Frontend::Sync => {
@@ -582,50 +584,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         self.complete(tag);
         Ok(())
-    }
-
-    /// Commits an implicit transaction and awaits it.
-    async fn end_group(&mut self) -> Result<()> {
-        let session = &mut self.session;
-        if session.has_implicit_transaction() {
-            self.hooks.run(SchedulingClass::of(session.commit_is_quick()), || session.end_statement_group())?;
-        } else {
-            session.end_statement_group()?;
-        }
-        self.await_commit().await
-    }
-
-    /// Awaits the durability of a commit that the client is about to hear of.
-    async fn await_commit(&mut self) -> Result<()> {
-        if let Some(lsn) = self.session.take_commit_lsn() {
-            self.await_durable(lsn).await?;
-        }
-        self.session.count_commit();
-        Ok(())
-    }
-
-    async fn await_durable(&mut self, lsn: alluvium_storage::Lsn) -> Result<()> {
-        let durable = self.session.context().server.store.wait_durable(lsn);
-        let interrupt = &self.hooks.interrupt;
-        let _wait = interrupt.waiting(Wait::Log);
-        let _running = client_gone::running(self.hooks.watched.as_ref(), false);
-        tokio::select! {
-            biased;
-            durable = durable => {
-                durable?;
-                self.session.context().server.pass_on_notifications();
-                Ok(())
-            }
-            // Cancels and timeouts come too late: the commit has happened, only its durability is open.
-            () = async {
-                while !interrupt.ends_session() {
-                    self.interrupted.notified().await;
-                }
-            } => Err(SqlError::new(
-                SqlState::TRANSACTION_RESOLUTION_UNKNOWN,
-                "the session was ended before its commit was known to be durable",
-            )),
-        }
     }
 
     fn complete(&mut self, tag: &str) {

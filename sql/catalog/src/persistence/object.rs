@@ -54,12 +54,13 @@ pub enum ObjectKind {
     PublicationMember = 51,
     Subscription = 52,
     StoreAcl = 60,
+    SystemSettings = 61,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 21] = {
+    const ALL: [ObjectKind; 22] = {
         use ObjectKind::*;
         [
             Counters,
@@ -83,6 +84,7 @@ impl ObjectKind {
             Subscription,
             EventTrigger,
             StoreAcl,
+            SystemSettings,
         ]
     };
 }
@@ -163,6 +165,7 @@ pub enum Object {
     Subscription(crate::Subscription),
     EventTrigger(crate::EventTrigger),
     StoreAcl(crate::StoreAcl),
+    SystemSettings(crate::SystemSettings),
 }
 
 impl Object {
@@ -189,6 +192,7 @@ impl Object {
             Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
             Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
             Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
+            Object::SystemSettings(_) => ObjectKey::new(ObjectKind::SystemSettings, 0, 0),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
@@ -216,6 +220,7 @@ impl Object {
             Object::Subscription(object) => serde_json::to_vec(object),
             Object::EventTrigger(object) => serde_json::to_vec(object),
             Object::StoreAcl(object) => serde_json::to_vec(object),
+            Object::SystemSettings(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
         };
         let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
@@ -276,6 +281,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
         ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
         ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
+        ObjectKind::SystemSettings => Object::SystemSettings(parse(key, body)?),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }

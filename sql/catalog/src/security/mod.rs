@@ -6,3 +6,4 @@ pub(crate) mod predefined;
 pub(crate) mod rights;
 pub(crate) mod role;
 pub(crate) mod store;
+pub(crate) mod system_settings;

@@ -124,7 +124,11 @@ impl Catalog {
             Object::PublicationMember(member) => self.publication(member.publication).map_or(NO_OWNER, |of| of.owner),
             Object::EventTrigger(object) => object.owner,
             Object::Comment { object, .. } => self.owner_of_commented(*object).unwrap_or(NO_OWNER),
-            Object::Counters(_) | Object::Extension(_) | Object::Cast(_) | Object::StoreAcl(_) => NO_OWNER,
+            Object::Counters(_)
+            | Object::Extension(_)
+            | Object::Cast(_)
+            | Object::StoreAcl(_)
+            | Object::SystemSettings(_) => NO_OWNER,
         }
     }
 

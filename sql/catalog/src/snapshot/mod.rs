@@ -54,6 +54,7 @@ pub struct Catalog {
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
     store_acls: SharedMap<Oid, Arc<StoreAcl>>,
+    system_settings: Arc<crate::SystemSettings>,
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
     event_triggers: SharedMap<Oid, Arc<EventTrigger>>,
     pub(crate) routines: super::routines::routine::Routines,
@@ -140,6 +141,11 @@ impl Catalog {
     /// The database whose objects these are.
     pub fn database_oid(&self) -> Oid {
         self.database
+    }
+
+    /// The values of ALTER SYSTEM.
+    pub fn system_settings(&self) -> &crate::SystemSettings {
+        &self.system_settings
     }
 
     /// The tree of the OID counter and the sequences' current values.
@@ -257,6 +263,7 @@ impl Catalog {
             }
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
             Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
+            Object::SystemSettings(settings) => self.system_settings = Arc::new(settings),
             Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
             Object::PublicationMember(member) => {
                 self.dependents.add(member.oid, [member.publication, member.object]);
@@ -336,6 +343,7 @@ impl Catalog {
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Publication => _ = self.publications.remove(&oid),
             ObjectKind::StoreAcl => _ = self.store_acls.remove(&oid),
+            ObjectKind::SystemSettings => self.system_settings = Arc::default(),
             ObjectKind::Subscription => _ = self.subscriptions.remove(&oid),
             ObjectKind::PublicationMember => {
                 if let Some(member) = self.publication_members.remove(&oid) {

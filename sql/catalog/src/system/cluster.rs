@@ -92,6 +92,9 @@ system_views! { "pg_catalog"
         name: TEXT, statement: TEXT, prepare_time: TIMESTAMPTZ, parameter_types: REGTYPE_ARRAY, from_sql: BOOL,
         generic_plans: INT8, custom_plans: INT8
     }
+    12110 pg_file_settings = pg_file_settings {
+        sourcefile: TEXT, sourceline: INT4, seqno: INT4, name: TEXT, setting: TEXT, applied: BOOL, error: TEXT
+    }
     12077 pg_cursors = pg_cursors {
         name: TEXT, statement: TEXT, is_holdable: BOOL, is_binary: BOOL, is_scrollable: BOOL,
         creation_time: TIMESTAMPTZ
@@ -243,6 +246,14 @@ fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             short_desc: setting.description, context: setting.context, vartype: setting.kind, source: setting.source,
             min_val: setting.min, max_val: setting.max, enumvals: allowed, boot_val: setting.boot_value,
             reset_val: setting.reset_value, pending_restart: false);
+    }
+    Ok(())
+}
+
+/// The values of ALTER SYSTEM, which are in no file.
+fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for ((name, value), number) in context.catalog.system_settings().values.iter().zip(1i32..) {
+        row!(rows, seqno: number, name: name, setting: value, applied: true);
     }
     Ok(())
 }

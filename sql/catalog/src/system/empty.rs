@@ -48,9 +48,6 @@ system_views! { "pg_catalog"
     12327 pg_user_mappings = empty {
         umid: OID, srvid: OID, srvname: NAME, umuser: OID, usename: NAME, umoptions: TEXT_ARRAY
     }
-    12110 pg_file_settings = empty {
-        sourcefile: TEXT, sourceline: INT4, seqno: INT4, name: TEXT, setting: TEXT, applied: BOOL, error: TEXT
-    }
     12118 pg_ident_file_mappings = empty {
         line_number: INT4, map_name: TEXT, sys_name: TEXT, pg_username: TEXT, error: TEXT
     }

@@ -75,6 +75,7 @@ impl SystemView {
                 | "pg_subscription"
                 | "pg_statistic"
                 | "pg_statistic_ext_data"
+                | "pg_file_settings"
                 | "pg_user_mapping"
                 | "pg_largeobject"
                 | "pg_replication_origin_status"

@@ -6,4 +6,5 @@ pub(crate) mod extension;
 mod pg_cron;
 pub(crate) mod schema;
 pub(crate) mod stored_settings;
+pub(crate) mod system;
 pub(crate) mod template;

@@ -87,6 +87,7 @@ impl Options {
 pub fn forbidden_in_block(statement: &Ddl) -> Option<String> {
     let concurrently = match statement {
         Ddl::Vacuum(vacuum) if !vacuum.analyze_only => return Some(statement.tag()),
+        Ddl::AlterSystem(_) => return Some(statement.tag()),
         Ddl::CreateSubscription(_) | Ddl::AlterSubscription(_) => {
             return crate::replication::subscription::forbidden_in_block(statement).map(str::to_owned);
         }

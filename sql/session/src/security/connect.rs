@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
-use alluvium_settings::{Scope, SettingRole, Settings, assignment};
+use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -71,7 +71,6 @@ impl Server {
         }
         let interrupt = Arc::new(Interrupt::of_process(self.activity.next_process()));
         let mut settings = Settings::default();
-        self.auto_analyze.show_in(&mut settings);
         self.show_slot_limits(&mut settings);
         if self.store.is_standby() {
             settings.overwrite("in_hot_standby", "on");
@@ -90,17 +89,31 @@ impl Server {
                 settings.set(name, value, Scope::Startup)
             }
         };
-        // Those of the server, the database, then the role: one that is not valid must not keep anyone out. What the client asks
-        // for comes last and wins.
-        let kept = self.defaults.iter().chain(&database.settings).chain(&role.settings);
-        let set_all = || kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
-        let invalid: Vec<_> = alluvium_base::supervision::supervise(&interrupt, set_all);
+        // Those of the server, ALTER SYSTEM, the database, then the role: one that is not valid must not keep anyone out. What the
+        // client asks for comes last and wins.
+        let set_all = || {
+            let options = self.auto_analyze.as_settings().into_iter().chain(self.defaults.iter().cloned());
+            let mut invalid: Vec<_> =
+                options.filter_map(|(name, value)| settings.set_server_option(&name, &value).err()).collect();
+            invalid.extend(settings.follow_system(&own.system_settings().values));
+            for (stored, source) in [(&database.settings, Source::Database), (&role.settings, Source::Role)] {
+                for (name, value) in stored {
+                    match set(&mut settings, name, value) {
+                        Ok(()) => settings.note_source(name, source),
+                        Err(error) => invalid.push(error),
+                    }
+                }
+            }
+            invalid
+        };
+        let invalid = alluvium_base::supervision::supervise(&interrupt, set_all);
         for (name, value) in &request.settings {
             assignment::require_privilege(name, role.superuser)?;
             set(&mut settings, name, value)?;
         }
         settings.take_changed_reports();
-        let session = self.new_session(request, settings, login_role, database, interrupt, true)?;
+        let mut session = self.new_session(request, settings, login_role, database, interrupt, true)?;
+        session.settings_version = own.version();
         self.activity.enter(session.context.activity.clone(), role, database)?;
         self.usage.enter(&session.context.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
@@ -180,6 +193,7 @@ impl Server {
             restart: Default::default(),
             logged: None,
             uncommitted: None,
+            settings_version: 0,
             receipt: None,
         })
     }

@@ -4,3 +4,4 @@ pub(crate) mod connect;
 pub(crate) mod first_password;
 pub(crate) mod frames;
 pub(crate) mod identity;
+pub(crate) mod system_settings;

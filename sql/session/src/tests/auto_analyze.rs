@@ -96,6 +96,20 @@ fn a_table_is_analyzed_beyond_its_threshold() {
 }
 
 #[test]
+fn alter_system_changes_the_schedule() {
+    let mut world = World::new(TABLE);
+    world.run("ALTER SYSTEM SET autovacuum = off");
+    world.run("SELECT pg_reload_conf()");
+    assert_eq!(world.pass(3), [0; 3]);
+    world.run("ALTER SYSTEM SET autovacuum_analyze_threshold = 1000");
+    world.run("ALTER SYSTEM RESET autovacuum");
+    world.run("SELECT pg_reload_conf()");
+    assert_eq!(world.pass(3), [0; 3]);
+    world.run("ALTER SYSTEM RESET ALL");
+    assert_eq!(world.pass(3), [1, 0, 0]);
+}
+
+#[test]
 fn parents_and_other_databases_are_analyzed_but_not_temporary_tables() {
     let mut world = World::new("CREATE DATABASE other");
     let request = ConnectionRequest { user: "postgres".into(), database: "other".into(), ..Default::default() };

@@ -145,6 +145,12 @@ impl Session {
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
                 let is_in_block = self.is_in_block(parsed);
+                // It must be able to undo `default_transaction_read_only`.
+                if matches!(**statement, Ddl::AlterSystem(_)) && !is_in_block && !self.context.server.store.is_standby()
+                {
+                    self.begin_implicit()?;
+                    self.set_transaction_modes(TransactionModes { read_only: Some(false), ..Default::default() })?;
+                }
                 let run = |session: &mut Self| {
                     let runner = session.runner()?;
                     let execute = || runner.run_command(parsed).map_err(|error| in_source(error, &parsed.source));

@@ -1,5 +1,6 @@
 //! Connections over a pipe, with a session of the in-memory store whose clock stands still, and can panic.
 
+mod alter_system;
 mod client;
 mod lock_waits;
 #[cfg(target_arch = "x86_64")]

@@ -88,7 +88,7 @@ impl AutoAnalyzer {
     /// Analyzes tables that are due. It blocks, and needs the stack of a statement.
     pub fn run_round(&self) -> AnalyzeRound {
         let (server, mut round) = (&self.server, AnalyzeRound::default());
-        if !server.auto_analyze.is_enabled || server.store.is_standby() || self.is_stopped() {
+        if !AutoAnalyzeSettings::of(server).is_enabled || server.store.is_standby() || self.is_stopped() {
             return round;
         }
         let (mut state, began_us) = (self.state.lock(), (server.clock)());

@@ -24,7 +24,7 @@ impl AutoAnalyzer {
     /// Purges the indexes that are due, beginning with the one that has waited longest.
     pub(super) fn purge(&self, state: &mut State, round: &mut AnalyzeRound) {
         let (server, began_us) = (&self.server, (self.server.clock)());
-        let naptime_us = i64::from(server.auto_analyze.naptime_seconds) * SECOND_US;
+        let naptime_us = i64::from(super::AutoAnalyzeSettings::of(server).naptime_seconds) * SECOND_US;
         let (mut known, mut due) = (std::mem::take(&mut state.purges), Vec::new());
         for &database in &state.seen.1 {
             // The search for tables to analyze has reported the error.

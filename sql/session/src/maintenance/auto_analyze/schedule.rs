@@ -107,7 +107,8 @@ impl Survey<'_> {
     /// A table that cannot be read is due, so that ANALYZE reports the error and backs off.
     pub fn need_of(&self, table: &Table, state: &mut TableState) -> Need {
         let (server, catalog) = (self.server, self.catalog);
-        let Some(threshold) = server.auto_analyze.threshold_of(table) else { return Need::None };
+        let settings = server.auto_analyze.under(catalog);
+        let Some(threshold) = settings.threshold_of(table) else { return Need::None };
         let (runs, now_us) = (server.catalogs.analyses().of(table, catalog, &*server.store), (server.clock)());
         let (changed, last_us) = (runs.changed_rows as f64, runs.manual.last_us.max(runs.automatic.last_us));
         let is_quiet = std::mem::replace(&mut state.changed_rows, runs.changed_rows) == runs.changed_rows;
@@ -135,7 +136,7 @@ impl Survey<'_> {
             state.backoff_us = 0;
             return Need::None;
         }
-        let naptime_us = i64::from(server.auto_analyze.naptime_seconds) * SECOND_US;
+        let naptime_us = i64::from(settings.naptime_seconds) * SECOND_US;
         let has_rested = last_us.is_none_or(|last_us| (now_us - last_us).abs() >= naptime_us);
         if !state.is_backing_off(now_us) && (is_quiet || has_rested || self.has_grown(table, changed).unwrap_or(true)) {
             Need::Now

@@ -1,8 +1,10 @@
 //! The settings of automatic ANALYZE, and the options by which a table overrides them.
 
-use alluvium_catalog::Table;
-use alluvium_settings::Settings;
+use alluvium_catalog::{Catalog, Table};
+use alluvium_settings::{Definition, assignment};
 use alluvium_types::text::parse_bool;
+
+use crate::Server;
 
 /// The values of PostgreSQL's settings for one server.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,12 +26,38 @@ impl Default for AutoAnalyzeSettings {
 }
 
 impl AutoAnalyzeSettings {
-    /// Makes a session show them.
-    pub(crate) fn show_in(&self, settings: &mut Settings) {
-        settings.overwrite("autovacuum", if self.is_enabled { "on" } else { "off" });
-        settings.overwrite("autovacuum_analyze_threshold", &self.threshold_rows.to_string());
-        settings.overwrite("autovacuum_analyze_scale_factor", &self.scale_factor.to_string());
-        settings.overwrite("autovacuum_naptime", &self.naptime_seconds.to_string());
+    /// The names and values by which a session shows them.
+    pub(crate) fn as_settings(&self) -> [(String, String); 4] {
+        [
+            ("autovacuum", self.is_enabled.to_string()),
+            ("autovacuum_analyze_threshold", self.threshold_rows.to_string()),
+            ("autovacuum_analyze_scale_factor", self.scale_factor.to_string()),
+            ("autovacuum_naptime", self.naptime_seconds.to_string()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value))
+    }
+
+    /// The same with the values of ALTER SYSTEM in place of the server's.
+    pub(super) fn under(self, catalog: &Catalog) -> Self {
+        let stored = |name: &str| {
+            let (_, value) = catalog.system_settings().values.iter().find(|(known, _)| known == name)?;
+            assignment::normalise(Definition::find(name)?, value).ok()
+        };
+        let whole = |name: &str| stored(name)?.parse::<u32>().ok();
+        let scale_factor = stored("autovacuum_analyze_scale_factor").and_then(|value| value.parse().ok());
+        Self {
+            is_enabled: stored("autovacuum").map_or(self.is_enabled, |value| value == "on"),
+            threshold_rows: whole("autovacuum_analyze_threshold").unwrap_or(self.threshold_rows),
+            scale_factor: scale_factor.unwrap_or(self.scale_factor),
+            naptime_seconds: whole("autovacuum_naptime").unwrap_or(self.naptime_seconds),
+        }
+    }
+
+    /// Those in force on a server, by the newest catalog that it has read. No page is read.
+    pub(super) fn of(server: &Server) -> Self {
+        let read = server.catalogs.databases_in_use().into_iter().filter_map(|oid| server.catalogs.last_read(oid));
+        read.max_by_key(|catalog| catalog.version())
+            .map_or(server.auto_analyze, |newest| server.auto_analyze.under(&newest))
     }
 
     /// The changed rows beyond which a table is analyzed; `None` if it never is.

@@ -90,6 +90,8 @@ pub enum Ddl {
     AlterType(AlterType),
     AlterDomain(AlterDomain),
     AlterDatabase(AlterDatabase),
+    /// `ALTER SYSTEM { SET … | RESET … }`.
+    AlterSystem(super::SettingClause),
     AlterRole(AlterRole),
     AlterExtension(AlterExtension),
     AlterObject(AlterObject),
@@ -166,6 +168,7 @@ impl Ddl {
             Self::AlterType(_) => "ALTER TYPE",
             Self::AlterDomain(_) => "ALTER DOMAIN",
             Self::AlterDatabase(_) => "ALTER DATABASE",
+            Self::AlterSystem(_) => "ALTER SYSTEM",
             Self::AlterRole(_) => "ALTER ROLE",
             Self::AlterExtension(_) => "ALTER EXTENSION",
             Self::AlterDefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",

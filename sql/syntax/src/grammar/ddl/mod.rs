@@ -108,6 +108,9 @@ impl Parser<'_> {
         if self.eat([Kw::Alter, Kw::Default]) {
             return Ok(Some(Ddl::AlterDefaultPrivileges(self.alter_default_privileges()?)));
         }
+        if self.eat([Kw::Alter, Kw::System]) {
+            return Ok(Some(Ddl::AlterSystem(self.setting_clause()?)));
+        }
         if matches!(self.keyword_at(1), Some(Kw::Role | Kw::User | Kw::Group)) && !self.at_user_mapping() {
             self.advance();
             return self.alter_role().map(Some);

@@ -45,6 +45,7 @@ impl Print for Ddl {
             Self::AlterType(statement) => statement.print(out),
             Self::AlterDomain(statement) => statement.print(out),
             Self::AlterDatabase(statement) => statement.print(out),
+            Self::AlterSystem(clause) => clause.print(out.text("ALTER SYSTEM ")),
             Self::AlterRole(statement) => statement.print(out),
             Self::AlterExtension(statement) => statement.print(out),
             Self::AlterObject(statement) => statement.print(out),

@@ -1,0 +1,54 @@
+//! The commit of an implicit transaction, and the wait until a commit is durable.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_session::SchedulingClass;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::Connection;
+use crate::client_gone;
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
+    /// Commits an implicit transaction and awaits it.
+    pub(super) async fn end_group(&mut self) -> Result<()> {
+        let session = &mut self.session;
+        if session.has_implicit_transaction() {
+            self.hooks.run(SchedulingClass::of(session.commit_is_quick()), || session.end_statement_group())?;
+        } else {
+            session.end_statement_group()?;
+        }
+        self.await_commit().await
+    }
+
+    /// Awaits the durability of a commit that the client is about to hear of.
+    pub(super) async fn await_commit(&mut self) -> Result<()> {
+        self.await_durable().await?;
+        self.session.count_commit();
+        Ok(())
+    }
+
+    async fn await_durable(&mut self) -> Result<()> {
+        let Some(lsn) = self.session.take_commit_lsn() else { return Ok(()) };
+        let durable = self.session.context().server.store.wait_durable(lsn);
+        let interrupt = &self.hooks.interrupt;
+        let _wait = interrupt.waiting(Wait::Log);
+        let _running = client_gone::running(self.hooks.watched.as_ref(), false);
+        tokio::select! {
+            biased;
+            durable = durable => {
+                durable?;
+                self.session.context().server.pass_on_notifications();
+                Ok(())
+            }
+            // Cancels and timeouts come too late: the commit has happened, only its durability is open.
+            () = async {
+                while !interrupt.ends_session() {
+                    self.interrupted.notified().await;
+                }
+            } => Err(SqlError::new(
+                SqlState::TRANSACTION_RESOLUTION_UNKNOWN,
+                "the session was ended before its commit was known to be durable",
+            )),
+        }
+    }
+}

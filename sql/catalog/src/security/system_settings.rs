@@ -1,0 +1,12 @@
+//! [`SystemSettings`]: the values that ALTER SYSTEM has given to settings.
+
+use serde::{Deserialize, Serialize};
+
+/// One row for the whole branch, so all of its computes have it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SystemSettings {
+    /// Names as their definitions spell them, each once, and values as they were written.
+    pub values: Vec<(String, String)>,
+    /// The time of the last change, microseconds since 2000-01-01 UTC; `None` before the first.
+    pub changed_us: Option<i64>,
+}

@@ -1,0 +1,49 @@
+//! ALTER SYSTEM: the defaults of all sessions on all computes of a branch. They apply from its commit on.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::SystemSettings;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_settings::assignment;
+use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
+
+use crate::transaction::DdlTransaction;
+
+/// The longest value. Every session applies all values after each change.
+const MAX_VALUE_BYTES: usize = 8 << 10;
+
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Result<()> {
+    if !work.current_role()?.superuser {
+        let message = match clause {
+            SettingClause::ResetAll => "permission denied to perform ALTER SYSTEM RESET ALL".to_owned(),
+            SettingClause::Reset(name) | SettingClause::Set { name, .. } => {
+                format!("permission denied to set parameter \"{name}\"")
+            }
+        };
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    work.lock_name(0, "system://settings")?;
+    let mut values = work.catalog.system_settings().values.clone();
+    match clause {
+        SettingClause::ResetAll => values.clear(),
+        SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => {
+            let definition = assignment::system_definition(name)?;
+            values.retain(|(known, _)| known != definition.name);
+        }
+        SettingClause::Set { value: SettingValue::Current, .. } => {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"FROM\""));
+        }
+        SettingClause::Set { name, value: SettingValue::List(arguments) } => {
+            let definition = assignment::system_definition(name)?;
+            let value = assignment::join_arguments(name, &arguments.iter().map(OptionValue::text).collect::<Vec<_>>())?;
+            if value.len() > MAX_VALUE_BYTES {
+                let message = format!("a value of ALTER SYSTEM exceeds the limit of {MAX_VALUE_BYTES} bytes");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            assignment::normalise(definition, &value)?;
+            values.retain(|(known, _)| known != definition.name);
+            values.push((definition.name.to_owned(), value));
+        }
+    }
+    let changed_us = Some(work.context.eval.statement_timestamp_us);
+    work.put(Object::SystemSettings(SystemSettings { values, changed_us }))
+}
