@@ -7,6 +7,7 @@ use alluvium_storage::BranchId;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::harness::Program;
+use crate::harness::api::Api;
 use crate::harness::cluster::signal;
 use crate::harness::tier::{TestLog, Tier};
 
@@ -63,6 +64,26 @@ async fn replicas_follow_data_and_schema() {
     assert_eq!(number(&primary, following).await, 2);
     assert_eq!(number(&replica, "SELECT count(*) FROM pg_stat_replication").await, 0);
     replica.batch_execute("SET alluvium.max_lag = '1min'; SELECT 1; RESET alluvium.max_lag").await.expect("no lag");
+
+    // The admin API sums the scans of all computes.
+    let create = "CREATE TABLE scanned AS SELECT g AS n, g AS m FROM generate_series(1, 1000) g;
+        CREATE INDEX searched ON scanned (n); CREATE INDEX spare ON scanned (m)";
+    primary.batch_execute(create).await.expect("DDL");
+    catch_up(&primary, &replica).await;
+    for client in [&primary, &replica] {
+        assert_eq!(number(client, "SELECT m::int8 FROM scanned WHERE n = 7").await, 7);
+    }
+    assert_eq!(number(&replica, "SELECT count(*) FROM scanned WHERE n + m = 2").await, 1);
+    let found = Api { address: program.address_of("watch"), token: "" }.get("/v1/clusters/dev/branches/main/tables");
+    let table =
+        found["tables"].as_array().and_then(|all| all.iter().find(|one| one["name"] == "scanned")).expect("listed");
+    let scans = [
+        &table["sequentialScans"],
+        &table["scannedRows"],
+        &table["indexes"][0]["scans"],
+        &table["indexes"][1]["scans"],
+    ];
+    assert_eq!((scans.map(|count| count.as_u64()), &found["countedComputes"]), ([1, 1000, 2, 0].map(Some), &3.into()));
 
     // A transaction with one snapshot goes on with the schema of its snapshot, and blocks nothing.
     replica.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.expect("begin");

@@ -8,13 +8,14 @@ use std::time::Duration;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::interrupt::{InterruptReason, Wait};
 use alluvium_base::store::Store;
+use alluvium_base::usage::Counter;
 use alluvium_cluster::health::damage::Affected;
 use alluvium_compute::{Compute, Ownership};
 use alluvium_control::admin::ErrorBody;
 use alluvium_control::console::{
-    History, Interval, Lock, Question, Session, Sessions, Signal, Table, Tables, time_text,
+    History, Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableIndex, Tables, time_text,
 };
-use alluvium_session::{ActivityState, Server, SessionActivity};
+use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
 use alluvium_storage::{PageNo, TreeId};
 use alluvium_wire::{Hosted, OtherBranches};
 use axum::http::StatusCode;
@@ -131,6 +132,9 @@ fn answer_now(question: &Question) -> Result<Value, SqlError> {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
             json!(newest.map(|observed| observed.tables(database)).transpose()?)
         }
+        Question::Scans { branch, database, relations } => {
+            json!(of(branch).iter().map(|observed| observed.scans(database, relations)).collect::<Result<Vec<_>, _>>()?)
+        }
         Question::Affected { branch, pages } => {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
             json!(newest.map(|observed| observed.affected(pages)))
@@ -233,6 +237,12 @@ impl Observed {
         affected
     }
 
+    fn scans(&self, database: &str, relations: &[u32]) -> Result<ScanCounts, SqlError> {
+        let (counters, since_us) = self.server.relation_usage(self.server.database_oid(database)?, relations);
+        let scans = counters.iter().map(|counters| (counters[Counter::Scans], counters[Counter::Returned])).collect();
+        Ok(ScanCounts { since_us: (since_us + shell::POSTGRES_EPOCH_US).unsigned_abs(), scans })
+    }
+
     fn tables(&self, database: &str) -> Result<Tables, SqlError> {
         let mut sizes = self.server.table_sizes(database)?;
         sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
@@ -240,14 +250,19 @@ impl Observed {
         databases.sort();
         let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
         let table_count = sizes.len() as u64;
+        let index =
+            |IndexSize { oid, name, bytes, is_constraint }| TableIndex { oid, name, bytes, is_constraint, scans: 0 };
         let tables = sizes.into_iter().take(MAX_TABLES).map(|size| Table {
+            oid: size.oid,
             schema: size.schema,
             name: size.name,
             owner: size.owner,
             rows: size.rows,
             table_bytes: size.table_bytes,
             index_bytes: size.index_bytes,
+            indexes: size.indexes.into_iter().map(index).collect(),
+            ..Table::default()
         });
-        Ok(Tables { databases, tables: tables.collect(), table_count, total_bytes })
+        Ok(Tables { databases, tables: tables.collect(), table_count, total_bytes, ..Tables::default() })
     }
 }

@@ -91,7 +91,7 @@ pub use jobs::{JobRun, JobStatus, Scheduler};
 pub use maintenance::auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
 pub use maintenance::vector_indexes::{Lane, StepRound, VectorStepper};
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
-pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
+pub use monitoring::inspection::{IndexSize, NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;

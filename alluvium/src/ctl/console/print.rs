@@ -97,10 +97,24 @@ pub fn locks(found: &Value) {
 pub fn tables(found: &Value) {
     let row = |one: &Value| {
         let names = ["schema", "name", "owner", "rows"].map(|name| cell(&one[name]));
-        names.into_iter().chain([size(&one["tableBytes"]), size(&one["indexBytes"])]).collect::<Vec<String>>()
+        let index_scans: u64 = list(&one["indexes"]).iter().filter_map(|index| index["scans"].as_u64()).sum();
+        let unused = list(&one["indexes"]).iter().filter(|index| index["scans"] == 0 && index["isConstraint"] == false);
+        let unused = unused.map(|index| cell(&index["name"])).collect::<Vec<_>>().join(", ");
+        let usage = [cell(&one["sequentialScans"]), index_scans.to_string(), unused];
+        names
+            .into_iter()
+            .chain([size(&one["tableBytes"]), size(&one["indexBytes"])])
+            .chain(usage)
+            .collect::<Vec<String>>()
     };
-    table(&["schema", "name", "owner", "rows", "table", "indexes"], list(&found["tables"]).iter().map(row));
+    let headings =
+        ["schema", "name", "owner", "rows", "table", "indexes", "seq scans", "index scans", "unused indexes"];
+    table(&headings, list(&found["tables"]).iter().map(row));
     println!("\ntables: {}, size: {} (estimates)", found["tableCount"], size(&found["totalBytes"]));
+    if found["countedComputes"] != 0 {
+        println!("computes: {}, scans counted since: {}", found["countedComputes"], short_time(found, "countedSince"));
+    }
+    unreachable(found);
 }
 
 /// The shares of the wait events, the largest first.

@@ -44,7 +44,7 @@ pub use replication::Flow;
 use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use sql_client::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlStream, SqlTarget};
-pub use tables::{Table, Tables};
+pub use tables::{ScanCounts, Table, TableIndex, Tables};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::OpenApi;

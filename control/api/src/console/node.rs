@@ -29,6 +29,8 @@ pub enum Question {
     Signal { branch: String, session: Signal, terminate: bool },
     /// Answered with [`super::Tables`], or null if the branch is not served there.
     Tables { branch: String, database: String },
+    /// Answered with the [`super::ScanCounts`] of some tables and indexes, by their OIDs, for each compute of the branch there.
+    Scans { branch: String, database: String, relations: Vec<u32> },
     /// Answered with the [`alluvium_cluster::health::damage::Affected`] relations of some ranges of pages, or null if the branch is not served there.
     Affected { branch: String, pages: Vec<(u64, u64)> },
     /// Answered with the [`super::Flow`]s of the primary of one branch, or of all primaries there.

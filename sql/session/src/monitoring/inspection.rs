@@ -41,6 +41,7 @@ pub struct NamedLock {
 
 /// The size of a table, estimated from the upper levels of its trees.
 pub struct TableSize {
+    pub oid: u32,
     /// Name of its schema.
     pub schema: String,
     pub name: String,
@@ -52,6 +53,18 @@ pub struct TableSize {
     pub table_bytes: u64,
     /// Bytes of the other indexes.
     pub index_bytes: u64,
+    /// All indexes, the primary key first.
+    pub indexes: Vec<IndexSize>,
+}
+
+/// An index of a [`TableSize`].
+pub struct IndexSize {
+    pub oid: u32,
+    pub name: String,
+    /// 0 for the primary key.
+    pub bytes: u64,
+    /// Whether it is unique or enforces an exclusion constraint.
+    pub is_constraint: bool,
 }
 
 impl Server {
@@ -118,13 +131,18 @@ impl Server {
         Ok(trees)
     }
 
+    /// The OID of a database; 3D000 for an unknown one. May wait for pages.
+    pub fn database_oid(&self, database: &str) -> Result<u32> {
+        let oid = self.catalogs.committed(POSTGRES_DATABASE_OID)?.database_by_name(database).map(|found| found.oid);
+        oid.ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{database}\" does not exist"))
+        })
+    }
+
     /// The permanent tables of a database that hold rows. Takes no locks, and reads a few pages of each tree. 3D000 for an unknown
     /// database.
     pub fn table_sizes(&self, database: &str) -> Result<Vec<TableSize>> {
-        let oid = self.catalogs.committed(POSTGRES_DATABASE_OID)?.database_by_name(database).map(|found| found.oid);
-        let unknown =
-            || SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{database}\" does not exist"));
-        let catalog = self.catalogs.committed(oid.ok_or_else(unknown)?)?;
+        let catalog = self.catalogs.committed(self.database_oid(database)?)?;
         let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
         let transaction = self.store.begin(options, Arc::default())?;
         let tables = catalog.tables().filter(|table| !table.is_partitioned());
@@ -138,12 +156,26 @@ fn table_size(catalog: &Catalog, table: &Table, transaction: &dyn Transaction) -
     let bytes = |tree| -> Result<u64> {
         Ok((transaction.estimated_pages(tree)?.unwrap_or(0.0) * alluvium_storage::page::PAGE_SIZE_BYTES as f64) as u64)
     };
+    let primary = table.primary_key.iter();
+    let mut indexes: Vec<_> =
+        primary.map(|key| IndexSize { oid: key.oid, name: key.name.clone(), bytes: 0, is_constraint: true }).collect();
+    for index in &table.indexes {
+        let is_constraint = index.unique || index.is_exclusion();
+        indexes.push(IndexSize {
+            oid: index.oid,
+            name: index.name.clone(),
+            bytes: bytes(index.tree())?,
+            is_constraint,
+        });
+    }
     Ok(TableSize {
+        oid: table.oid,
         schema: catalog.schema_name(table.schema).unwrap_or_default().to_owned(),
         name: table.name.clone(),
         owner: catalog.role(table.owner).map_or_else(String::new, |role| role.name.clone()),
         rows: transaction.estimated_rows(table.tree)?.unwrap_or(0.0) as u64,
         table_bytes: bytes(table.tree)? + table.out_of_line.map_or(Ok(0), bytes)?,
-        index_bytes: table.indexes.iter().map(|index| bytes(index.tree())).sum::<Result<u64>>()?,
+        index_bytes: indexes.iter().map(|index| index.bytes).sum(),
+        indexes,
     })
 }

@@ -22,7 +22,7 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use self::relations::RelationTotals;
-use crate::{SessionContext, TransactionCounts};
+use crate::{Server, SessionContext, TransactionCounts};
 
 /// A session as a source of counts.
 pub(crate) struct Source {
@@ -127,6 +127,17 @@ impl UsageStatistics {
         let (sources, mut totals) = (self.sources.lock(), self.totals.lock());
         sources.values().for_each(|source| totals.fold(source, catalogs));
         totals
+    }
+}
+
+impl Server {
+    /// The counters of some tables and indexes of a database, and the time since which all of its counters have been kept, in
+    /// microseconds since 2000-01-01 UTC.
+    pub fn relation_usage(&self, database: Oid, relations: &[Oid]) -> (Vec<Counters>, i64) {
+        let (totals, unused) = (self.usage.fold_all(&self.catalogs), DatabaseTotals::default());
+        let database = totals.databases.get(&database).unwrap_or(&unused);
+        let counters = relations.iter().map(|relation| database.relations.get(*relation)).collect();
+        (counters, database.usage.reset_us.unwrap_or(self.started_us))
     }
 }
 
