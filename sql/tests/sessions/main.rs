@@ -1,5 +1,5 @@
 //! Scripts in sessions over the in-memory engine: what only a session does (foreign keys' actions, notices, settings,
-//! utility statements). What is expected is what PostgreSQL 15 answers, notices included.
+//! utility statements). What is expected is what PostgreSQL 15 answers, notices included; in `newer/`, what PostgreSQL 18 answers.
 //!
 //! A script is a list of blocks with an empty line between them: a statement, `----`, and its answer. Rows are written as
 //! `psql -At` writes them with `NULL` for NULL (a line with nothing in it as `(empty)`), then the command tag; errors as `ERROR:  <SQLSTATE>: <message>` with their
@@ -7,6 +7,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
+mod copy_options;
 mod frames;
 mod index_scans;
 mod limits;

@@ -8,7 +8,8 @@ use alluvium_planner::plan::{Expr, ResultRelation};
 use alluvium_types::{Datum, Row};
 
 use super::binary::BinaryReader;
-use super::split::Lines;
+use super::skipped::SkippedRows;
+use super::split::{Lines, bad_format};
 use super::{BadRow, CopyFormat, CopyOptions, CopyProgress, FieldColumn, Header, LineBlock, LineParser};
 use crate::table::LoadFailure;
 use crate::{CompiledExpr, Context, ExecContext, InsertBuffer, RowWriter, compile_writer};
@@ -30,13 +31,22 @@ pub struct CopyTarget {
     pub values: Vec<Expr>,
     /// WHERE, over a row of those values.
     pub filter: Option<Expr>,
+    /// For the option DEFAULT: the position of each field whose column has a default, with that default.
+    pub defaults: Vec<(usize, Expr)>,
 }
 
 impl CopyTarget {
     /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
     pub fn of_insert(insert: &alluvium_planner::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
-        Self { relation: insert.target.clone(), columns, has_column_list: false, values, filter: None }
+        Self {
+            relation: insert.target.clone(),
+            columns,
+            has_column_list: false,
+            values,
+            filter: None,
+            defaults: Vec::new(),
+        }
     }
 }
 
@@ -106,6 +116,12 @@ struct Sink {
     context: Context,
     values: Vec<Value>,
     filter: Option<CompiledExpr>,
+    /// With the option DEFAULT: the options that have its marker as their NULL.
+    marker: Option<CopyOptions>,
+    /// As [`CopyTarget::defaults`].
+    defaults: Vec<(usize, CompiledExpr)>,
+    /// Present with `ON_ERROR ignore`.
+    skipped: Option<SkippedRows>,
     /// Whether the next line is a header.
     header: Header,
     /// The end marker has been met; what follows is ignored.
@@ -134,9 +150,12 @@ impl CopyIn {
             force_not_null: force_not_null[field],
             force_null: force_null[field],
         });
-        let exprs: Vec<Expr> = target.values.iter().chain(&target.filter).cloned().collect();
+        let defaults = target.defaults.iter().map(|(_, default)| default);
+        let exprs: Vec<Expr> = target.values.iter().chain(defaults).chain(&target.filter).cloned().collect();
         let (writer, mut codes, context) = compile_writer(&target.relation, &exprs, context)?;
         let filter = target.filter.as_ref().and_then(|_| codes.pop());
+        let defaults = target.defaults.iter().map(|(field, _)| *field).zip(codes.split_off(target.values.len()));
+        let skipped = options.ignore_errors.map(SkippedRows::new);
         let values = target.values.iter().zip(codes).enumerate().map(|(column, (expr, code))| match expr {
             Expr::Column { index, .. } => Value::Field(*index),
             _ => Value::Computed(code, target.columns.iter().position(|read| *read == column)),
@@ -146,8 +165,11 @@ impl CopyIn {
         writer.begin_statement(&context)?;
         let sink = Sink {
             // The line of a held-back row is known by the number of rows before it.
-            buffer: if filter.is_some() { InsertBuffer::None } else { writer.buffer(&context) },
+            buffer: if filter.is_some() || skipped.is_some() { InsertBuffer::None } else { writer.buffer(&context) },
             filter,
+            marker: options.default.clone().map(|null| CopyOptions { null, ..options.clone() }),
+            defaults: defaults.collect(),
+            skipped,
             writer,
             header: options.header,
             parser: Arc::new(LineParser { columns: columns.collect(), options, eval: context.shared_eval() }),
@@ -240,6 +262,7 @@ impl CopyIn {
         std::mem::take(&mut self.sink.buffer)
             .finish(&self.sink.context)
             .map_err(|failure| self.sink.at_end(failure))?;
+        self.sink.skipped.iter().for_each(|skipped| skipped.report(self.sink.context.eval()));
         self.sink.writer.end_statement(&self.sink.context)?;
         self.sink.context.finish_references()?;
         statement.finish();
@@ -276,8 +299,10 @@ impl Sink {
             }
             self.fields.clear();
             self.fields.extend(values.by_ref().take(width));
-            parser.parse_rest(&rest, &mut self.fields).map_err(|bad| self.in_line(bad, line))?;
-            self.insert().map_err(|rejection| self.rejected_line(rejection, line))?;
+            match parser.parse_rest(&rest, &mut self.fields) {
+                Ok(()) => self.insert_line(line, &[])?,
+                Err(bad) => self.skip_or_fail(bad, line)?,
+            }
         }
         block.error.filter(|_| !self.ended).map_or(Ok(()), |error| Err(self.at_next_line(error.into())))
     }
@@ -299,9 +324,76 @@ impl Sink {
     }
 
     fn take_line(&mut self, line: &[u8]) -> Result<()> {
-        let parsed = self.parser.parse(line, &self.parser.columns, &mut self.fields, &mut self.was_quoted);
-        parsed.map_err(|bad| self.in_line(bad, line))?;
-        self.insert().map_err(|rejection| self.rejected_line(rejection, line))
+        let is_default = self.markers(line).map_err(|error| self.in_line(error.into(), line))?;
+        match self.parser.parse(line, &self.parser.columns, &is_default, &mut self.fields, &mut self.was_quoted) {
+            Ok(()) => self.insert_line(line, &is_default),
+            Err(bad) => self.skip_or_fail(bad, line),
+        }
+    }
+
+    /// For each field of a line, whether it asks for its default; empty without the option. 22P04 if it has none.
+    #[inline]
+    fn markers(&self, line: &[u8]) -> Result<Vec<bool>> {
+        let Some(marker) = &self.marker else { return Ok(Vec::new()) };
+        let is_default = self.parser.find_markers(line, marker)?;
+        for (field, (column, is_marked)) in self.parser.columns.iter().zip(&is_default).enumerate() {
+            if *is_marked && self.default_of(field).is_none() {
+                let detail = format!("Column \"{}\" has no default value.", column.name);
+                return Err(bad_format("unexpected default marker in COPY data").with_detail(detail));
+            }
+        }
+        Ok(is_default)
+    }
+
+    fn default_of(&self, field: usize) -> Option<&CompiledExpr> {
+        let at = self.defaults.binary_search_by_key(&field, |(field, _)| *field).ok()?;
+        Some(&self.defaults[at].1)
+    }
+
+    /// Inserts the fields of the current line.
+    #[inline]
+    fn insert_line(&mut self, line: &[u8], is_default: &[bool]) -> Result<()> {
+        let inserted = match self.skipped.is_none() && is_default.is_empty() {
+            true => self.insert(),
+            false => self.make_row_fields_first(is_default).and_then(|()| self.insert_row()),
+        };
+        inserted.or_else(|rejection| self.skip_or_fail(self.bad_row(rejection, line), line))
+    }
+
+    #[cold]
+    fn skip_or_fail(&mut self, bad: BadRow, line: &[u8]) -> Result<()> {
+        let outcome = match &mut self.skipped {
+            Some(skipped) => skipped.skip(bad, self.line_number, self.context.eval()),
+            None => Err(bad),
+        };
+        outcome.map_err(|bad| self.in_line(bad, line))
+    }
+
+    /// Makes a row of the fields. Defaults come last, so that a skipped row uses up no value of a sequence.
+    fn make_row_fields_first(&mut self, is_default: &[bool]) -> Result<(), Rejection> {
+        let (mut row, mut defaults) = (Row::with_capacity(self.values.len()), Vec::new());
+        for (column, value) in self.values.iter().enumerate() {
+            let given = match value {
+                Value::Field(field) | Value::Computed(_, Some(field)) if is_default.get(*field) == Some(&true) => {
+                    defaults.extend(self.default_of(*field).map(|code| (column, code)));
+                    Datum::Null
+                }
+                Value::Computed(code, None) => {
+                    defaults.push((column, code));
+                    Datum::Null
+                }
+                Value::Field(field) => self.fields[*field].clone(),
+                Value::Computed(code, field) => {
+                    code.eval(&self.fields, &self.context).map_err(|error| Rejection { error, field: *field })?
+                }
+            };
+            row.push(given);
+        }
+        for (column, code) in defaults {
+            row[column] = code.eval(&self.fields, &self.context)?;
+        }
+        self.row = row;
+        Ok(())
     }
 
     fn take_tuples(&mut self, reader: &mut BinaryReader) -> Result<()> {
@@ -334,6 +426,12 @@ impl Sink {
             };
             self.row.push(value);
         }
+        self.insert_row()
+    }
+
+    /// Inserts the row that has been made, if it meets the condition.
+    #[inline]
+    fn insert_row(&mut self) -> Result<(), Rejection> {
         if let Some(filter) = &self.filter
             && filter.logic(&self.row, &self.context)? != Some(true)
         {
@@ -387,19 +485,18 @@ impl Sink {
 
     /// An error in inserting the current line.
     #[cold]
-    fn rejected_line(&self, Rejection { error, field }: Rejection, line: &[u8]) -> SqlError {
-        let bad = match field {
+    fn bad_row(&self, Rejection { error, field }: Rejection, line: &[u8]) -> BadRow {
+        match field {
             Some(field) => self.parser.bad_value(error, field, Some(line).filter(|_| !self.fields[field].is_null())),
             None => error.into(),
-        };
-        self.in_line(bad, line)
+        }
     }
 
     /// An error of the line under way.
     #[cold]
     fn in_line(&self, BadRow { error, column }: BadRow, line: &[u8]) -> SqlError {
         let place = match column {
-            Some(column) => format!("{}, column {column}", self.place()),
+            Some((name, value)) => format!("{}, column {name}{value}", self.place()),
             // By the time Postgres meets a duplicate it does not have the line any more.
             None if error.state() == SqlState::UNIQUE_VIOLATION => self.place(),
             None => format!("{}: \"{}\"", self.place(), shown(line)),
@@ -410,7 +507,7 @@ impl Sink {
     /// An error before a line was complete.
     #[cold]
     fn at_next_line(&self, BadRow { error, column }: BadRow) -> SqlError {
-        let column = column.map_or_else(String::new, |column| format!(", column {column}"));
+        let column = column.map_or_else(String::new, |(name, value)| format!(", column {name}{value}"));
         with_context(error, self.place_in(self.files.last(), self.line_number + 1) + &column)
     }
 }

@@ -38,14 +38,14 @@ impl FieldColumn {
 /// An error in the input for one row.
 pub struct BadRow {
     pub(super) error: SqlError,
-    /// The column, as the error's context shows it.
-    pub(super) column: Option<String>,
+    /// The column's name, and the text that follows it in the error's context.
+    pub(super) column: Option<(String, String)>,
 }
 
 impl BadRow {
     /// An error in the value of a column.
     pub fn in_column(error: SqlError, name: &str) -> Self {
-        Self { error, column: Some(name.to_owned()) }
+        Self { error, column: Some((name.to_owned(), String::new())) }
     }
 }
 
@@ -124,6 +124,10 @@ impl LineParser {
 
     /// Parses a block on any thread. It stops before the first bad line, which the session's thread parses again and reports.
     pub fn parse_ahead(&self, block: &mut LineBlock) {
+        // Only the session's thread can evaluate defaults.
+        if self.options.default.is_some() {
+            return;
+        }
         let as_text = |column: &FieldColumn| FieldColumn {
             data_type: if column.needs_session() { DataType::TEXT } else { column.data_type },
             ..column.clone()
@@ -133,7 +137,7 @@ impl LineParser {
         // A good line has a byte for each field but one.
         block.values.reserve((block.lines.len() * columns.len()).min(block.lines.len() + block.bytes.len()));
         for line in &block.lines[block.parsed.start..] {
-            if self.parse(&block.bytes[line.clone()], &columns, &mut row, &mut was_quoted).is_err() {
+            if self.parse(&block.bytes[line.clone()], &columns, &[], &mut row, &mut was_quoted).is_err() {
                 break;
             }
             block.values.append(&mut row);
@@ -167,7 +171,7 @@ impl LineParser {
         let split = line.and_then(|line| self.split(line, &mut fields, &mut Vec::new()).ok());
         match split.and_then(|()| fields.get(position)?.as_deref()) {
             Some(bytes) => bad_field(error, column, bytes),
-            None => BadRow { error, column: Some(format!("{}: null input", column.name)) },
+            None => BadRow { error, column: Some((column.name.clone(), ": null input".to_owned())) },
         }
     }
 
@@ -197,11 +201,24 @@ impl LineParser {
         Ok(())
     }
 
-    /// Replaces `row` by the values of a line. `was_quoted` is scratch space.
+    /// For each field of a line, whether it is the DEFAULT marker. `marker` are the options with that marker as their NULL.
+    pub(super) fn find_markers(&self, line: &[u8], marker: &CopyOptions) -> Result<Vec<bool>> {
+        let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
+        if marker.format != CopyFormat::Csv {
+            split_text(line, marker, &mut fields);
+            return Ok(fields.iter().map(Option::is_none).collect());
+        }
+        split_csv(line, marker, &mut fields, &mut was_quoted)?;
+        let fields = fields.iter().zip(was_quoted);
+        Ok(fields.map(|(field, is_quoted)| !is_quoted && field.as_deref() == Some(marker.null.as_bytes())).collect())
+    }
+
+    /// Replaces `row` by the values of a line, with NULL for the fields that `is_default` marks. `was_quoted` is scratch space.
     pub(super) fn parse(
         &self,
         line: &[u8],
         columns: &[FieldColumn],
+        is_default: &[bool],
         row: &mut Row,
         was_quoted: &mut Vec<bool>,
     ) -> Result<(), BadRow> {
@@ -219,6 +236,7 @@ impl LineParser {
             let may_be_null = csv && if was_quoted[position] { column.force_null } else { !column.force_not_null };
             row.push(match field.as_deref() {
                 None => Datum::Null,
+                Some(_) if is_default.get(position) == Some(&true) => Datum::Null,
                 Some(bytes) if may_be_null && bytes == self.options.null.as_bytes() => Datum::Null,
                 Some(bytes) => self.parse_field(column, bytes).map_err(|error| bad_field(error, column, bytes))?,
             });
@@ -236,7 +254,7 @@ impl LineParser {
 
 #[cold]
 fn bad_field(error: SqlError, column: &FieldColumn, bytes: &[u8]) -> BadRow {
-    BadRow { error, column: Some(format!("{}: \"{}\"", column.name, shown(bytes))) }
+    BadRow { error, column: Some((column.name.clone(), format!(": \"{}\"", shown(bytes)))) }
 }
 
 /// Input as text; 22021 unless it is UTF-8.

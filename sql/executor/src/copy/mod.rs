@@ -17,13 +17,14 @@ mod line_parser;
 mod options;
 mod output;
 mod progress;
+mod skipped;
 mod split;
 #[cfg(test)]
 mod tests;
 
 pub use input::{CopyIn, CopyTarget};
 pub use line_parser::{BadRow, FieldColumn, LineBlock, LineParser, LineSplitter, utf8};
-pub use options::{Columns, CopyFormat, CopyOptions, Header};
+pub use options::{Columns, CopyFormat, CopyOptions, Header, IgnoreErrors, LogVerbosity};
 pub use output::CopyOut;
 pub use progress::{CopyProgress, Counter};
 

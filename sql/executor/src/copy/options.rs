@@ -32,6 +32,27 @@ pub enum Header {
     Match,
 }
 
+/// The LOG_VERBOSITY option: the notices about rows that ON_ERROR skips.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogVerbosity {
+    /// None.
+    Silent,
+    /// One with their number.
+    #[default]
+    Default,
+    /// Also one for each row.
+    Verbose,
+}
+
+/// `ON_ERROR ignore`, with the options that belong to it.
+#[derive(Clone, Copy, Debug)]
+pub struct IgnoreErrors {
+    /// REJECT_LIMIT: the most rows that may be skipped.
+    pub limit: Option<u64>,
+    /// LOG_VERBOSITY
+    pub verbosity: LogVerbosity,
+}
+
 /// Columns named by an option.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
@@ -87,6 +108,10 @@ pub struct CopyOptions {
     pub encoding: Option<Encoding>,
     /// NEW_FILES, with the value of MAX_FILES.
     pub new_files: Option<u32>,
+    /// DEFAULT: the text that stands for a column's default. FROM only.
+    pub default: Option<String>,
+    /// ON_ERROR; none is `stop`.
+    pub ignore_errors: Option<IgnoreErrors>,
 }
 
 /// Options as they are given, before defaults.
@@ -104,6 +129,11 @@ struct Given {
     encoding: Option<Encoding>,
     new_files: bool,
     max_files: Option<u32>,
+    default: Option<String>,
+    /// Whether ON_ERROR is `ignore`, if it is given.
+    ignores: Option<bool>,
+    reject_limit: Option<u64>,
+    verbosity: LogVerbosity,
 }
 
 fn invalid(message: impl Into<String>) -> SqlError {
@@ -114,7 +144,46 @@ fn unavailable(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
+/// The value of an option that is one of some words.
+fn choice<T: Copy>(option: &UtilityOption, choices: &[(&str, T)]) -> Result<T> {
+    let given = option.text()?;
+    let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given)).map(|(_, value)| *value);
+    found.ok_or_else(|| invalid(format!("COPY {} \"{given}\" not recognized", option.name.name.to_uppercase())))
+}
+
+fn reject_limit(option: &UtilityOption) -> Result<u64> {
+    let missing = |_| SqlError::new(SqlState::SYNTAX_ERROR, "reject_limit requires a numeric value");
+    let given = option.text().map_err(missing)?;
+    match given.trim().parse::<i64>() {
+        Ok(limit @ 1..) => Ok(limit.unsigned_abs()),
+        Ok(limit) => Err(invalid(format!("REJECT_LIMIT ({limit}) must be greater than zero"))),
+        Err(_) => Err(SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            format!("invalid input syntax for type bigint: \"{given}\""),
+        )),
+    }
+}
+
 impl CopyOptions {
+    /// Refuses a DEFAULT marker that could not be told from other input.
+    fn check_default(&self, from: bool) -> Result<()> {
+        let Some(marker) = &self.default else { return Ok(()) };
+        if marker.contains(['\r', '\n']) {
+            return Err(invalid("COPY default representation cannot use newline or carriage return"));
+        }
+        let has_quote = self.format == CopyFormat::Csv && marker.as_bytes().contains(&self.quote);
+        let refusals = [
+            (!from, "COPY DEFAULT cannot be used with COPY TO"),
+            (
+                marker.as_bytes().contains(&self.delimiter),
+                "COPY delimiter character must not appear in the DEFAULT specification",
+            ),
+            (has_quote, "CSV quote character must not appear in the DEFAULT specification"),
+            (*marker == self.null, "NULL specification and DEFAULT specification cannot be the same"),
+        ];
+        refusals.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, message)| Err(unavailable(message)))
+    }
+
     /// The options of a COPY statement; `from`: COPY FROM.
     pub fn of(options: &[UtilityOption], from: bool) -> Result<Self> {
         let mut given = Given::default();
@@ -124,7 +193,8 @@ impl CopyOptions {
             }
             given.add(option)?;
         }
-        given.complete(from)
+        let options = given.complete(from)?;
+        options.check_default(from).map(|()| options)
     }
 }
 
@@ -172,9 +242,13 @@ impl Given {
                 let unknown = || invalid("argument to option \"encoding\" must be a valid encoding name");
                 self.encoding = Some(Encoding::find(&option.text()?).ok_or_else(unknown)?.0);
             }
-            name @ ("default" | "log_verbosity" | "on_error" | "reject_limit") => {
-                return Err(SqlError::unsupported(format!("COPY option {}", name.to_uppercase())));
+            "default" => self.default = Some(option.text()?),
+            "on_error" => self.ignores = Some(choice(option, &[("stop", false), ("ignore", true)])?),
+            "log_verbosity" => {
+                use LogVerbosity::{Default, Silent, Verbose};
+                self.verbosity = choice(option, &[("silent", Silent), ("default", Default), ("verbose", Verbose)])?;
             }
+            "reject_limit" => self.reject_limit = Some(reject_limit(option)?),
             name => return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{name}\" not recognized"))),
         }
         Ok(())
@@ -187,8 +261,23 @@ impl Given {
             CopyFormat::Binary => Some("BINARY"),
             CopyFormat::Parquet => Some("PARQUET"),
         };
+        if self.ignores.is_some() && !from {
+            return Err(invalid("COPY ON_ERROR cannot be used with COPY TO"));
+        }
+        let ignores = self.ignores == Some(true);
+        if self.reject_limit.is_some() && !ignores {
+            return Err(invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE"));
+        }
         if let Some(mode) = mode {
-            let refused = [("DELIMITER", self.delimiter.is_some()), ("NULL", self.null.is_some())];
+            if ignores {
+                let message = format!("only ON_ERROR STOP is allowed in {mode} mode");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            let refused = [
+                ("DELIMITER", self.delimiter.is_some()),
+                ("NULL", self.null.is_some()),
+                ("DEFAULT", self.default.is_some()),
+            ];
             if let Some((name, _)) = refused.iter().find(|(_, given)| *given) {
                 let message = format!("cannot specify {name} in {mode} mode");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -264,6 +353,8 @@ impl Given {
             force_null: self.force_null,
             encoding: self.encoding,
             new_files: self.new_files.then_some(self.max_files.unwrap_or(DEFAULT_MAX_FILES)),
+            default: self.default,
+            ignore_errors: ignores.then_some(IgnoreErrors { limit: self.reject_limit, verbosity: self.verbosity }),
         })
     }
 }

@@ -32,6 +32,7 @@ fn target(table: &Arc<Table>, columns: &[usize]) -> CopyTarget {
         relation: result_relation(table),
         columns: columns.to_vec(),
         filter: None,
+        defaults: Vec::new(),
         values: (0..table.columns.len()).map(value).collect(),
     }
 }

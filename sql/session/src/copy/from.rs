@@ -7,7 +7,7 @@ use alluvium_base::store::OpenStatement;
 use alluvium_catalog::{Oid, Relation, Table, TriggerEvent};
 use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use alluvium_executor::engine::Engine;
-use alluvium_planner::plan::Node;
+use alluvium_planner::plan::{Expr, Node};
 use alluvium_syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
 use alluvium_types::functions::EvalContext;
 
@@ -116,11 +116,15 @@ impl Session {
         let (prepared, eval) = self.prepare_internal(&insert)?;
         let plan = runner.locked_plan(&prepared, &[])?;
         suspension.forbid();
+        let defaults = match options.default {
+            Some(_) => self.field_defaults(table_name, &positions)?,
+            None => Vec::new(),
+        };
         let Node::Insert(insert) = &plan.planned.plan.node else {
             return Err(SqlError::internal("an INSERT was not planned as one"));
         };
         let mut target = CopyTarget::of_insert(insert, positions);
-        target.has_column_list = !columns.is_empty();
+        (target.has_column_list, target.defaults) = (!columns.is_empty(), defaults);
         if let Some(filter) = &written.filter {
             target.filter =
                 Some(runner.with_ddl(|context| alluvium_ddl::bind_copy_filter(filter, &insert.target.table, context))?);
@@ -130,6 +134,35 @@ impl Session {
         let copy = CopyIn::begin(target, options, context)?;
         self.report_copy(written, table.oid, copy.progress());
         Ok(Load { copy: Box::new(copy), statement, _tables: runner.use_tables_of(&plan) })
+    }
+
+    /// [`CopyTarget::defaults`] for the columns at these positions of a locked table.
+    fn field_defaults(&mut self, name: &QualifiedName, positions: &[usize]) -> Result<Vec<(usize, Expr)>> {
+        let (table, catalog) = (self.copied_table(name, "to")?, self.context.catalog()?);
+        let has_default = |at: usize| {
+            let column = &table.columns[at];
+            let domain = catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
+            column.default.is_some()
+                || column.identity.is_some()
+                || domain.and_then(|found| found.domain()).is_some_and(|domain| domain.default.is_some())
+        };
+        if !positions.iter().any(|at| has_default(*at)) {
+            return Ok(Vec::new());
+        }
+        let (mut names, mut values, mut parameters) = (Vec::new(), Vec::new(), 0);
+        for at in positions.iter().copied() {
+            names.push(quoted(&table.columns[at].name));
+            parameters += usize::from(!has_default(at));
+            values.push(if has_default(at) { "DEFAULT".to_owned() } else { format!("${parameters}") });
+        }
+        let text = format!("INSERT INTO {name} ({}) VALUES ({})", names.join(", "), values.join(", "));
+        let (prepared, _) = self.prepare_internal(&text)?;
+        let plan = self.runner()?.locked_plan(&prepared, &[])?;
+        let Node::Insert(insert) = &plan.planned.plan.node else {
+            return Err(SqlError::internal("an INSERT was not planned as one"));
+        };
+        let fields = positions.iter().enumerate().filter(|(_, at)| has_default(**at));
+        Ok(fields.map(|(field, at)| (field, insert.values[*at].clone())).collect())
     }
 
     /// Returns the number of rows.
