@@ -265,7 +265,9 @@ impl Translator<'_> {
         }
         Ok(match self.value_of(offset)? {
             None => true,
-            Some(Datum::Interval(interval)) => interval.months >= 0 && interval.days >= 0 && interval.microseconds >= 0,
+            Some(Datum::Interval(interval)) => {
+                interval.is_finite() && interval.months >= 0 && interval.days >= 0 && interval.microseconds >= 0
+            }
             Some(number) => number.as_numeric().is_some_and(|number| number.is_finite() && number.signum() >= 0),
         })
     }

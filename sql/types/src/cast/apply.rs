@@ -353,6 +353,9 @@ fn to_time(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -
         (Datum::Timestamp(_) | Datum::Timestamptz(_), B::Time) => Datum::Null,
         (Datum::Time(us), B::Interval) => Datum::Interval(Arc::new(Interval { months: 0, days: 0, microseconds: *us })),
         (Datum::Timetz(us, _), B::Time) => Datum::Time(*us),
+        (Datum::Interval(interval), B::Time) if !interval.is_finite() => {
+            return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "cannot convert infinite interval to time"));
+        }
         (Datum::Interval(interval), B::Time) => Datum::Time(interval.microseconds.rem_euclid(24 * HOUR_US)),
         _ => return through_text(value, from, to, context),
     })

@@ -1,4 +1,4 @@
-//! Interval arithmetic on timestamps. Infinite values are unchanged.
+//! Interval arithmetic on timestamps. An infinite operand gives an infinite result.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
@@ -49,10 +49,37 @@ fn add_days(timestamp_us: i64, days: i32) -> Option<i64> {
     i64::try_from(i128::from(timestamp_us) + i128::from(days) * i128::from(DAY_US)).ok()
 }
 
+/// The sum of a timestamp and an interval if one of them is infinite; 22008 for opposite infinities.
+#[inline]
+fn infinite_sum(timestamp_us: i64, interval: &Interval) -> Option<Result<i64>> {
+    if interval.is_finite() {
+        return is_infinite(timestamp_us).then_some(Ok(timestamp_us));
+    }
+    // The time of an infinite interval is the infinite timestamp of its sign.
+    let is_opposite = is_infinite(timestamp_us) && timestamp_us != interval.microseconds;
+    Some(if is_opposite { Err(out_of_range("timestamp")) } else { Ok(interval.microseconds) })
+}
+
+/// The difference of two timestamps if one of them is infinite; 22008 for equal infinities.
+pub fn infinite_difference(left_us: i64, right_us: i64) -> Option<Result<Interval>> {
+    (is_infinite(left_us) || is_infinite(right_us)).then(|| match left_us == right_us {
+        true => Err(out_of_range("interval")),
+        false => Ok(Interval::infinite(left_us > right_us)),
+    })
+}
+
+/// A time of day plus an interval, around the clock; 22008 if that is infinite.
+pub fn add_interval_to_time(time_us: i64, interval: &Interval) -> Result<i64> {
+    if !interval.is_finite() {
+        return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "cannot add infinite interval to time"));
+    }
+    Ok((time_us + interval.microseconds % DAY_US).rem_euclid(DAY_US))
+}
+
 /// `timestamp + interval`: months first, then days, then time.
 pub fn add_interval(timestamp_us: i64, interval: &Interval) -> Result<i64> {
-    if is_infinite(timestamp_us) {
-        return Ok(timestamp_us);
+    if let Some(sum) = infinite_sum(timestamp_us, interval) {
+        return sum;
     }
     let shifted = add_months(timestamp_us, interval.months)?;
     let shifted = check_timestamp(add_days(shifted, interval.days))?;
@@ -61,8 +88,8 @@ pub fn add_interval(timestamp_us: i64, interval: &Interval) -> Result<i64> {
 
 /// `timestamptz + interval`: months and days are counted on the zone's clock, time on the absolute scale.
 pub fn add_interval_in_zone(utc_us: i64, interval: &Interval, zone: &TimeZone) -> Result<i64> {
-    if is_infinite(utc_us) {
-        return Ok(utc_us);
+    if let Some(sum) = infinite_sum(utc_us, interval) {
+        return sum;
     }
     let mut shifted = utc_us;
     // Each step ends at a time that exists in the zone.
@@ -78,8 +105,30 @@ pub fn add_interval_in_zone(utc_us: i64, interval: &Interval, zone: &TimeZone) -
 }
 
 impl Interval {
+    /// `infinity` or `-infinity`. As in PostgreSQL 17, all fields have their extreme values, so they sort beyond all others.
+    pub const fn infinite(is_positive: bool) -> Self {
+        match is_positive {
+            true => Self { months: i32::MAX, days: i32::MAX, microseconds: i64::MAX },
+            false => Self { months: i32::MIN, days: i32::MIN, microseconds: i64::MIN },
+        }
+    }
+
+    /// Whether it is neither `infinity` nor `-infinity`.
+    #[inline]
+    pub fn is_finite(&self) -> bool {
+        *self != Self::infinite(self.months > 0)
+    }
+
+    /// The result of arithmetic on finite values; 22008 if its fields are those of an infinity.
+    pub fn require_finite(self) -> Result<Self> {
+        if self.is_finite() { Ok(self) } else { Err(out_of_range("interval")) }
+    }
+
     /// All its fields with their signs turned.
     pub fn negated(&self) -> Result<Interval> {
+        if !self.is_finite() {
+            return Ok(Self::infinite(self.months < 0));
+        }
         let negated = || {
             Some(Interval {
                 months: self.months.checked_neg()?,
@@ -87,6 +136,6 @@ impl Interval {
                 microseconds: self.microseconds.checked_neg()?,
             })
         };
-        negated().ok_or_else(|| out_of_range("interval"))
+        negated().ok_or_else(|| out_of_range("interval"))?.require_finite()
     }
 }

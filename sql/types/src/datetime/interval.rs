@@ -95,6 +95,9 @@ impl Sums {
 /// Reads an interval. The style decides what a leading minus means, and the type's modifier what numbers without a unit mean.
 pub fn parse_interval(text: &str, style: IntervalStyle, modifier: i32) -> Result<Interval> {
     let trimmed = text.trim();
+    if trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed).trim_start().eq_ignore_ascii_case("infinity") {
+        return Ok(Interval::infinite(!trimmed.starts_with('-')));
+    }
     let sums = match trimmed.strip_prefix(['P', 'p']) {
         Some(duration) => parse_iso(&duration.to_ascii_uppercase()),
         None => parse_verbose(&trimmed.to_ascii_lowercase(), style, IntervalFields::of_modifier(modifier)),

@@ -62,6 +62,7 @@ impl IntervalFields {
         let Interval { months, days, microseconds } = *value;
         let cut = |unit: i64| Interval { months, days, microseconds: microseconds / unit * unit };
         match self.mask {
+            _ if !value.is_finite() => *value,
             YEAR => Interval { months: months / 12 * 12, days: 0, microseconds: 0 },
             mask if mask & (DAY | HOUR | MINUTE | SECOND) == 0 => Interval { months, days: 0, microseconds: 0 },
             DAY => Interval { months, days, microseconds: 0 },

@@ -19,6 +19,7 @@ pub enum IntervalStyle {
 /// Appends an interval in a style.
 pub fn format_interval(interval: &Interval, style: IntervalStyle, out: &mut String) {
     match style {
+        _ if !interval.is_finite() => out.push_str(if interval.months > 0 { "infinity" } else { "-infinity" }),
         IntervalStyle::Postgres => postgres(interval, out),
         IntervalStyle::PostgresVerbose => verbose(interval, out),
         IntervalStyle::SqlStandard => standard(interval, out),

@@ -14,7 +14,10 @@ mod tokens;
 mod zone;
 
 pub use abbreviation::{When, calendar_zone, parse_zone, zone_east};
-pub use arithmetic::{add_interval, add_interval_in_zone, check_date, check_timestamp, is_infinite};
+pub use arithmetic::{
+    add_interval, add_interval_in_zone, add_interval_to_time, check_date, check_timestamp, infinite_difference,
+    is_infinite,
+};
 pub use calendar::{
     CivilDate, DAY_US, HOUR_US, MAX_DATE_DAYS, MAX_TIMESTAMP_US, MIN_DATE_DAYS, MIN_TIMESTAMP_US, MINUTE_US, SECOND_US,
     civil_from_days, civil_from_timestamp, comparable_midnight, day_of_week, day_of_year, days_from_civil,

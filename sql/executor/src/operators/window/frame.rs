@@ -71,6 +71,8 @@ struct Edge {
     distance: Option<f64>,
     /// RANGE: the offset is negative, which is an error only once a frame is needed.
     is_invalid: bool,
+    /// RANGE: the offset is an infinite interval.
+    is_infinite: bool,
     seeker: Seeker,
 }
 
@@ -87,6 +89,7 @@ impl Edge {
                 // A week reaches beyond all times of day in all zones.
                 let us = interval.microseconds.clamp(-7 * DAY_US, 7 * DAY_US);
                 self.offset = if *preceding { -us } else { us };
+                self.is_infinite = !interval.is_finite();
             }
             if let Datum::Float8(distance) = offset {
                 self.distance = Some(if *preceding { -distance } else { distance });
@@ -124,6 +127,10 @@ impl Edge {
                     return Err(invalid_offset("invalid preceding or following size in window function".to_owned()));
                 }
                 let mut edge = match self.distance {
+                    None if self.is_infinite => {
+                        let rises = order.compare(&[Datum::Time(0)], &[Datum::Time(1)]).is_lt();
+                        infinitely_far(key.eval(row, cx)?, rises == (self.offset > 0), rises == is_end)
+                    }
                     None => edge.eval(row, cx)?,
                     // The edge of a float overflows to an infinity, where the operator raises an error.
                     Some(distance) => {
@@ -209,6 +216,21 @@ impl Frames {
 
 fn invalid_offset(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message)
+}
+
+/// The edge at an infinite interval above or below a key. From the opposite infinity, the frame reaches over all values, so the edge
+/// is the greatest one if it `is_upper`. A time of day is returned as it is.
+fn infinitely_far(key: Datum, is_above: bool, is_upper: bool) -> Datum {
+    let is_high = |is_opposite: bool| if is_opposite { is_upper } else { is_above };
+    let moment = |is_opposite: bool| if is_high(is_opposite) { i64::MAX } else { i64::MIN };
+    let opposite = Interval::infinite(!is_above);
+    match key {
+        Datum::Date(days) => Datum::Timestamp(moment(days == opposite.days)),
+        Datum::Timestamp(us) => Datum::Timestamp(moment(us == opposite.microseconds)),
+        Datum::Timestamptz(us) => Datum::Timestamptz(moment(us == opposite.microseconds)),
+        Datum::Interval(length) => Datum::Interval(Interval::infinite(is_high(*length == opposite)).into()),
+        other => other,
+    }
 }
 
 fn is_nan(value: &Datum) -> bool {

@@ -243,6 +243,15 @@ fn date_field(unit: &str, name: &str, value: &Datum, days: i32) -> Result<Option
 }
 
 fn interval_field(unit: &str, name: &str, value: &Datum, interval: &Interval) -> Result<Option<Numeric>> {
+    if !interval.is_finite() {
+        return match unit {
+            "hour" | "day" | "year" | "decade" | "century" | "millennium" | "epoch" => {
+                infinite_field("epoch", name, value, interval.months > 0)
+            }
+            "week" => Ok(None),
+            _ => interval_field(unit, name, value, &Interval::default()).map(|_| None),
+        };
+    }
     let (years, months, us) = (i64::from(interval.months / 12), i64::from(interval.months % 12), interval.microseconds);
     if let Some(found) = time_field(unit, us) {
         return Ok(Some(found));

@@ -179,6 +179,9 @@ pub(crate) fn to_char_timestamp(context: &EvalContext, args: &[Datum]) -> Result
 
 fn to_char_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let value = interval(&args[0])?;
+    if !value.is_finite() {
+        return Ok(Datum::Null);
+    }
     let us = value.microseconds;
     let parts = Parts {
         year: (value.months / 12).into(),

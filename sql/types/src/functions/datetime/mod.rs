@@ -91,7 +91,7 @@ pub static MOMENTS: &[ScalarFunction] = &[
     }),
     scalar("isfinite", &[T::TIMESTAMP], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
     scalar("isfinite", &[T::TIMESTAMPTZ], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
-    scalar("isfinite", &[T::INTERVAL], T::BOOL, |_, _| Ok(Datum::Bool(true))),
+    scalar("isfinite", &[T::INTERVAL], T::BOOL, |_, args| Ok(Datum::Bool(interval(&args[0])?.is_finite()))),
     scalar("timezone", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMP, |_, args| {
         let utc = moment(&args[1])?;
         let zone = parse_zone(string(&args[0])?, When::Utc(utc))?;
@@ -134,7 +134,8 @@ pub static MOMENTS: &[ScalarFunction] = &[
     })
     .stable(),
     scalar("age", &[T::TIMESTAMPTZ], T::INTERVAL, |context, args| {
-        let local = local_from_utc(&context.time_zone(), moment(&args[0])?);
+        let utc = moment(&args[0])?;
+        let local = if is_infinite(utc) { utc } else { local_from_utc(&context.time_zone(), utc) };
         age(local_now(context).div_euclid(DAY_US) * DAY_US, local)
     })
     .stable(),
@@ -179,7 +180,8 @@ fn zone_interval(value: &Datum) -> Result<i64> {
     if value.months != 0 || value.days != 0 {
         let mut shown = String::new();
         datetime::format_interval(value, datetime::IntervalStyle::Postgres, &mut shown);
-        let message = format!("interval time zone \"{shown}\" must not include months or days");
+        let rule = if value.is_finite() { "not include months or days" } else { "be finite" };
+        let message = format!("interval time zone \"{shown}\" must {rule}");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok(value.microseconds)
@@ -187,8 +189,8 @@ fn zone_interval(value: &Datum) -> Result<i64> {
 
 /// Years, months, days and time between two timestamps, field by field.
 fn age(left: i64, right: i64) -> Result<Datum> {
-    if is_infinite(left) || is_infinite(right) {
-        return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range"));
+    if let Some(difference) = datetime::infinite_difference(left, right) {
+        return Ok(Datum::Interval(difference?.into()));
     }
     let ((later, later_us), (earlier, earlier_us)) = match left >= right {
         true => (civil_from_timestamp(left), civil_from_timestamp(right)),
@@ -213,6 +215,9 @@ fn age(left: i64, right: i64) -> Result<Datum> {
 }
 
 fn justify(value: Interval, hours: bool, days: bool) -> Result<Datum> {
+    if !value.is_finite() {
+        return Ok(Datum::Interval(value.into()));
+    }
     let overflow = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range");
     let (mut total_days, mut microseconds) = (i64::from(value.days), value.microseconds);
     let mut months = i64::from(value.months);

@@ -5,7 +5,7 @@ use alluvium_base::error::Result;
 use super::{moment, overlaps};
 use crate::cast::cast;
 use crate::datetime::{
-    DAY_US, add_interval, add_interval_in_zone, calendar_zone, check_timestamp, timestamp_from_parts,
+    add_interval, add_interval_in_zone, add_interval_to_time, calendar_zone, check_timestamp, timestamp_from_parts,
 };
 use crate::functions::framework::define::{interval, scalar, string, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
@@ -56,7 +56,7 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let end = |start: &Datum, end: &Datum| -> Result<Datum> {
         let Datum::Interval(length) = end else { return Ok(end.clone()) };
         Ok(match start {
-            Datum::Time(us) => Datum::Time((us + length.microseconds % DAY_US).rem_euclid(DAY_US)),
+            Datum::Time(us) => Datum::Time(add_interval_to_time(*us, length)?),
             Datum::Timestamp(us) => Datum::Timestamp(add_interval(*us, length)?),
             Datum::Timestamptz(us) => Datum::Timestamptz(add_interval_in_zone(*us, length, &context.time_zone())?),
             _ => Datum::Null,

@@ -103,6 +103,9 @@ fn truncate(name: &str, us: i64, type_name: &str) -> Result<i64> {
 }
 
 fn truncate_interval(name: &str, value: &Interval) -> Result<Interval> {
+    if !value.is_finite() {
+        return truncate_interval(name, &Interval::default()).map(|_| *value);
+    }
     let cut = |size: i64| Interval { microseconds: value.microseconds / size * size, ..*value };
     let months = |size: i32| Interval { months: value.months / size * size, days: 0, microseconds: 0 };
     Ok(match unit_name(name).as_str() {
@@ -129,6 +132,9 @@ fn bin(stride: &Interval, us: i64, origin: i64) -> Result<i64> {
     }
     if is_infinite(origin) {
         return error(SqlState::DATETIME_FIELD_OVERFLOW, "origin out of range");
+    }
+    if !stride.is_finite() {
+        return error(SqlState::DATETIME_FIELD_OVERFLOW, "timestamps cannot be binned into infinite intervals");
     }
     if stride.months != 0 {
         let message = "timestamps cannot be binned into intervals containing months or years";

@@ -89,6 +89,9 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
     };
     let forward = match step.span_us() {
         0 => return Err(zero_step()),
+        _ if !step.is_finite() => {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
+        }
         span => span > 0,
     };
     let mut next = Some(Ok(start));

@@ -124,6 +124,9 @@ fn plus_interval(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 fn minus_interval(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match args {
+        [Datum::Time(_) | Datum::Timetz(..), Datum::Interval(interval)] if !interval.is_finite() => {
+            Err(infinite("interval from time"))
+        }
         [moment, Datum::Interval(interval)] => shift(moment, &interval.negated()?, context),
         _ => Err(mistyped("-", args)),
     }
@@ -136,11 +139,8 @@ fn shift(moment: &Datum, interval: &Interval, context: &EvalContext) -> Result<D
         Datum::Timestamptz(instant) => {
             datetime::add_interval_in_zone(*instant, interval, &context.time_zone()).map(Datum::Timestamptz)
         }
-        Datum::Timetz(time, west) => {
-            Ok(Datum::Timetz((time + interval.microseconds % DAY_US).rem_euclid(DAY_US), *west))
-        }
-        // Only the time of day counts, around the clock.
-        Datum::Time(time) => Ok(Datum::Time((time + interval.microseconds % DAY_US).rem_euclid(DAY_US))),
+        Datum::Timetz(time, west) => Ok(Datum::Timetz(datetime::add_interval_to_time(*time, interval)?, *west)),
+        Datum::Time(time) => datetime::add_interval_to_time(*time, interval).map(Datum::Time),
         _ => Err(mistyped("interval arithmetic", std::slice::from_ref(moment))),
     }
 }
@@ -152,8 +152,8 @@ fn timestamp_difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
         }
         _ => return Err(mistyped("-", args)),
     };
-    if datetime::is_infinite(left) || datetime::is_infinite(right) {
-        return Err(infinite("timestamps"));
+    if let Some(difference) = datetime::infinite_difference(left, right) {
+        return difference.map(interval);
     }
     let microseconds = left.checked_sub(right).ok_or_else(interval_out_of_range)?;
     let days = i32::try_from(microseconds / DAY_US).map_err(|_| interval_out_of_range())?;
@@ -176,8 +176,14 @@ fn intervals(args: &[Datum]) -> Result<(&Interval, &Interval)> {
     }
 }
 
-/// Sum of two intervals, field by field.
+/// Sum of two intervals, field by field. 22008 for opposite infinities.
 pub fn add_intervals(left: &Interval, right: &Interval) -> Result<Interval> {
+    match (left.is_finite(), right.is_finite()) {
+        (true, true) => {}
+        (false, false) if left != right => return Err(interval_out_of_range()),
+        (false, _) => return Ok(*left),
+        (true, false) => return Ok(*right),
+    }
     let sum = || {
         Some(Interval {
             months: left.months.checked_add(right.months)?,
@@ -185,7 +191,7 @@ pub fn add_intervals(left: &Interval, right: &Interval) -> Result<Interval> {
             microseconds: left.microseconds.checked_add(right.microseconds)?,
         })
     };
-    sum().ok_or_else(interval_out_of_range)
+    sum().ok_or_else(interval_out_of_range)?.require_finite()
 }
 
 fn interval_plus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -207,12 +213,23 @@ fn negate_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// An interval times a factor.
 pub fn scale_interval(value: &Interval, factor: f64) -> Result<Interval> {
+    if !value.is_finite() || factor.is_infinite() {
+        return infinity_with_sign_of(value.span_us().signum() as f64 * factor);
+    }
     map_interval(value, |field| field * factor)
 }
 
 /// An interval divided by a number other than zero. A product with the reciprocal would round: 49 months by 49 would be 30 days.
 pub fn divide_interval(value: &Interval, divisor: f64) -> Result<Interval> {
+    if !value.is_finite() {
+        return infinity_with_sign_of(f64::INFINITY.copysign(value.months.into()) / divisor);
+    }
     map_interval(value, |field| field / divisor)
+}
+
+/// 22008 for 0 and NaN, which stand for an undefined product or quotient.
+fn infinity_with_sign_of(number: f64) -> Result<Interval> {
+    if number == 0.0 || number.is_nan() { Err(interval_out_of_range()) } else { Ok(Interval::infinite(number > 0.0)) }
 }
 
 /// Scales each field. Fractions of months go into days (30 to a month), and fractions of days into the time, as in Postgres.
