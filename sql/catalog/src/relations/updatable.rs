@@ -13,7 +13,8 @@ pub enum Write {
     Insert,
     Update,
     Delete,
-    Merge,
+    /// With the kinds of its actions in the order of their first clauses; DO NOTHING is none.
+    Merge([Option<TriggerEvent>; 3]),
 }
 
 /// A view that is written through.
@@ -30,25 +31,44 @@ const NOT_SINGLE: &str = "Views that do not select from a single table or view a
 
 impl Write {
     pub fn not_updatable(self, view: &str, reason: &str) -> SqlError {
-        let (what, doing, event) = match self {
-            Write::Insert => ("insert into", "inserting into", "INSERT"),
-            Write::Update | Write::Merge => ("update", "updating", "UPDATE"),
-            Write::Delete => ("delete from", "deleting from", "DELETE"),
+        let (what, doing, event) = match self.events().next() {
+            Some(TriggerEvent::Insert) => ("insert into", "inserting into", "INSERT"),
+            Some(TriggerEvent::Delete) => ("delete from", "deleting from", "DELETE"),
+            _ => ("update", "updating", "UPDATE"),
         };
         let message = format!("cannot {what} view \"{view}\"");
-        let hint = format!(
-            "To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO INSTEAD \
-             rule."
-        );
+        let hint = match self {
+            Write::Merge(_) => {
+                format!("To enable {doing} the view using MERGE, provide an INSTEAD OF {event} trigger.")
+            }
+            _ => format!(
+                "To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO \
+                 INSTEAD rule."
+            ),
+        };
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(reason).with_hint(hint)
     }
 
-    pub fn privilege(self) -> Privilege {
-        match self {
-            Write::Insert => Privilege::Insert,
-            Write::Update | Write::Merge => Privilege::Update,
-            Write::Delete => Privilege::Delete,
-        }
+    /// The kinds of changes that it makes.
+    pub fn events(self) -> impl Iterator<Item = TriggerEvent> {
+        let events = match self {
+            Write::Insert => [Some(TriggerEvent::Insert), None, None],
+            Write::Update => [Some(TriggerEvent::Update), None, None],
+            Write::Delete => [Some(TriggerEvent::Delete), None, None],
+            Write::Merge(events) => events,
+        };
+        events.into_iter().flatten()
+    }
+
+    /// The privileges that it takes on its target. A MERGE that changes nothing only reads.
+    pub fn privileges(self) -> Vec<Privilege> {
+        let needed = |event| match event {
+            TriggerEvent::Insert => Privilege::Insert,
+            TriggerEvent::Delete => Privilege::Delete,
+            _ => Privilege::Update,
+        };
+        let privileges: Vec<_> = self.events().map(needed).collect();
+        if privileges.is_empty() { vec![Privilege::Select] } else { privileges }
     }
 }
 
@@ -95,12 +115,21 @@ pub fn descend(
     found: Relation,
     write: Write,
 ) -> Result<(Arc<Table>, Vec<Layer>)> {
-    let event = match write {
-        Write::Insert => TriggerEvent::Insert,
-        Write::Update | Write::Merge => TriggerEvent::Update,
-        Write::Delete => TriggerEvent::Delete,
-    };
-    descend_until(catalog, search_path, found, write, |view| view.has_instead_of(event))
+    descend_until(catalog, search_path, found, write, |view| {
+        let mut without_trigger = write.events().filter(|event| !view.has_instead_of(*event));
+        let Some(event) = without_trigger.next() else { return Ok(true) };
+        if !write.events().any(|event| view.has_instead_of(event)) {
+            return Ok(false);
+        }
+        updatable(*view.query.query(catalog)?)
+            .map_err(|reason| Write::Merge([Some(event), None, None]).not_updatable(&view.name, reason))?;
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot merge into view \"{}\"", view.name))
+            .with_detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
+            .with_hint(
+                "To enable merging into the view, either provide a full set of INSTEAD OF triggers or drop the existing \
+                 INSTEAD OF triggers.",
+            ))
+    })
 }
 
 fn descend_until(
@@ -108,13 +137,13 @@ fn descend_until(
     search_path: &[String],
     mut found: Relation,
     write: Write,
-    takes_write: impl Fn(&View) -> bool,
+    takes_write: impl Fn(&View) -> Result<bool>,
 ) -> Result<(Arc<Table>, Vec<Layer>)> {
     let mut layers: Vec<Layer> = Vec::new();
     let mut table = loop {
         let view = match (found, layers.last()) {
             (Relation::Table(table), _) if table.materialized.is_none() => break table,
-            (Relation::View(view), _) if takes_write(&view) => break Arc::new(view.as_table()),
+            (Relation::View(view), _) if takes_write(&view)? => break Arc::new(view.as_table()),
             (Relation::View(view), _) => view,
             (_, Some(layer)) => return Err(write.not_updatable(&layer.view.name, NOT_SINGLE)),
             (other, None) => return Err(write.not_updatable(other.name(), NOT_SINGLE)),
@@ -163,7 +192,8 @@ pub fn updatable_columns(catalog: &Catalog, search_path: &[String], relation: &R
             Some(table.columns.iter().map(|column| !column.dropped).collect())
         }
         Relation::View(_) => {
-            let (_, layers) = descend_until(catalog, search_path, relation.clone(), Write::Delete, |_| false).ok()?;
+            let (_, layers) =
+                descend_until(catalog, search_path, relation.clone(), Write::Delete, |_| Ok(false)).ok()?;
             if layers.iter().any(|layer| {
                 layer.select.targets.iter().any(|item| gives_more_than_a_value(catalog, search_path, item))
             }) {

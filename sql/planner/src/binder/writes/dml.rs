@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::relations::updatable::Write;
 use alluvium_catalog::{PolicyCommand, Privilege, Table};
 use alluvium_syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
+use alluvium_types::Datum;
 
 use super::returning::{Change, Returned};
 use super::write_target::{Seen, WriteTarget};
@@ -93,7 +94,7 @@ impl Binder<'_> {
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);
         let mut namespace = Namespace { items: vec![seen.item.clone()], merged: None };
         let mut input = seen.rows(&scan);
-        self.expand_target_view(&mut input, &scan)?;
+        self.expand_target_view(&mut input, &scan, Datum::Null)?;
         if !others.is_empty() {
             let (rel, names) = self.from(others, parent)?;
             namespace.join(names)?;

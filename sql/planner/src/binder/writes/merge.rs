@@ -1,10 +1,10 @@
 //! MERGE: the source joined with the target, and for each of its rows the first clause that applies.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::Privilege;
+use alluvium_catalog::TriggerEvent;
 use alluvium_catalog::relations::updatable::Write;
 use alluvium_syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
-use alluvium_types::DataType;
+use alluvium_types::{DataType, Datum};
 
 use super::returning::{Change, Returned};
 use super::write_target::WriteTarget;
@@ -18,16 +18,18 @@ use crate::plan::{JoinKind, Recheck};
 impl Binder<'_> {
     pub(crate) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
         let ast::WriteTarget { relation, alias } = &merge.target;
-        let target = self.find_target(relation, Write::Merge)?;
+        let write = write_of(merge);
+        let target = self.find_target(relation, write)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
         let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
-        let mut changes: Vec<Privilege> = merge.clauses.iter().filter_map(privilege).collect();
-        if changes.is_empty() {
-            changes.push(Privilege::Select);
-        }
-        let opened = self.open_target(&target, &seen, &scan, &changes);
+        let opened = self.open_target(&target, &seen, &scan, &write.privileges());
+        // The owners of views need the privilege of each action, also of one that names no column.
+        self.write_columns(&target, opened, write, &[]);
+        let mut rows = seen.rows(&scan);
+        // A row without a key counts as not matched.
+        self.expand_target_view(&mut rows, &scan, Datum::Bytea(Default::default()))?;
 
         let (mut source, mut source_names) = self.from(std::slice::from_ref(&merge.source), parent)?;
         if source_names.items.iter().any(|item| item.alias == visible) {
@@ -75,14 +77,14 @@ impl Binder<'_> {
             (false, true) => JoinKind::Right,
             (true, true) => JoinKind::Full,
         };
-        let right = Box::new(Rel::Scan(scan.clone()));
-        let input = Rel::Join { kind, left: Box::new(source), right, on };
+        let input = Rel::Join { kind, left: Box::new(source), right: Box::new(rows), on };
         let checks = self.checks(&scan)?;
         let returns = returning.is_some();
         let recheck = Recheck::default();
         let mut merge =
             Merge { target: scan, input, recheck, clauses, by_source, returning, old_first, action, checks };
         self.add_merge_policies(&mut merge, target.view_owner(), returns)?;
+        merge.checks.extend(seen.checks);
         Ok(Query { rel: Rel::Merge(Box::new(merge)), output })
     }
 
@@ -177,11 +179,19 @@ impl Binder<'_> {
     }
 }
 
-fn privilege(clause: &ast::MergeClause) -> Option<Privilege> {
-    match &clause.action {
-        ast::MergeAction::Insert { .. } => Some(Privilege::Insert),
-        ast::MergeAction::Update(_) => Some(Privilege::Update),
-        ast::MergeAction::Nothing => None,
-        ast::MergeAction::Delete => Some(Privilege::Delete),
+/// The kinds of changes that a MERGE makes.
+fn write_of(merge: &ast::Merge) -> Write {
+    let mut events = [None; 3];
+    for clause in &merge.clauses {
+        let event = match &clause.action {
+            ast::MergeAction::Insert { .. } => TriggerEvent::Insert,
+            ast::MergeAction::Update(_) => TriggerEvent::Update,
+            ast::MergeAction::Delete => TriggerEvent::Delete,
+            ast::MergeAction::Nothing => continue,
+        };
+        if let Some(slot) = events.iter_mut().find(|slot| slot.is_none_or(|known| known == event)) {
+            *slot = Some(event);
+        }
     }
+    Write::Merge(events)
 }

@@ -148,11 +148,14 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 
-    /// Replaces the scan of a target that stands for a view by the view's rows. They have no key.
-    pub(crate) fn expand_target_view(&mut self, rows: &mut Rel, scan: &Scan) -> Result<()> {
+    /// Replaces the scan of a target that stands for a view by the view's rows. They have no key of their own, and all get `key`.
+    pub(crate) fn expand_target_view(&mut self, rows: &mut Rel, scan: &Scan, key: Datum) -> Result<()> {
         let Some(view) = self.context.catalog.view(scan.table.oid).cloned() else { return Ok(()) };
         let (rel, columns) = self.view_rows(&view)?;
-        let values = columns.into_iter().map(|(_, value)| value).chain([Scalar::null(DataType::BYTEA)]);
+        let values = columns
+            .into_iter()
+            .map(|(_, value)| value)
+            .chain([Scalar::Literal { value: key, data_type: DataType::BYTEA }]);
         let mut expanded = Some(rel.mapped((scan.first..).zip(values).collect()));
         rows.for_each_rel_mut(&mut |rel| {
             if matches!(rel, Rel::Scan(found) if found.first == scan.first)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::relations::updatable::{Layer, Write, descend, source};
 use alluvium_catalog::security::acl::Privileges;
-use alluvium_catalog::{Access, Oid, Privilege, Relation, Table};
+use alluvium_catalog::{Access, Oid, Privilege, Relation, Table, TriggerEvent};
 use alluvium_syntax::ast::{FromItem, RelationRef};
 
 use crate::binder::Binder;
@@ -100,7 +100,11 @@ impl WriteTarget {
 
     /// 0A000 for a column of a view that is computed.
     pub fn not_a_column(&self, name: &str) -> SqlError {
-        let what = if self.write == Write::Insert { "insert into" } else { "update" };
+        let what = match self.write {
+            Write::Insert => "insert into",
+            Write::Merge(_) => "merge into",
+            Write::Update | Write::Delete => "update",
+        };
         let message = format!("cannot {what} column \"{name}\" of view \"{}\"", self.name());
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_detail("View columns that are not columns of their base relation are not updatable.")
@@ -137,9 +141,6 @@ impl Binder<'_> {
         let found = found.map_err(|error| self.place(error, name.pos))?;
         if schema.is_some() {
             self.accesses.look_into(found.schema());
-        }
-        if let (Relation::View(view), Write::Merge) = (&found, write) {
-            return Err(no_merge(&view.name, "views"));
         }
         let is_target = match &found {
             Relation::Table(table) => table.materialized.is_none(),
@@ -226,7 +227,8 @@ impl Binder<'_> {
             let reason = format!("{what} are not automatically updatable.");
             return Err(target.write.not_updatable(&layer.view.name, &reason));
         }
-        if target.write != Write::Delete && layer.columns.iter().all(Option::is_none) {
+        let gives_values = target.write.events().any(|event| event != TriggerEvent::Delete);
+        if gives_values && layer.columns.iter().all(Option::is_none) {
             let reason = "Views that have no updatable columns are not automatically updatable.";
             return Err(target.write.not_updatable(&layer.view.name, reason));
         }
@@ -261,8 +263,8 @@ impl Binder<'_> {
         let named = target.visible(0, positions);
         match write {
             Write::Insert => self.accesses.insert(first, named.into_iter()),
-            Write::Update | Write::Merge => self.accesses.update(first, named.into_iter()),
-            Write::Delete => {}
+            Write::Update => self.accesses.update(first, named.into_iter()),
+            Write::Delete | Write::Merge(_) => {}
         }
         for (at, layer) in target.layers.iter().enumerate() {
             let written = target.visible(at + 1, positions);
@@ -270,7 +272,7 @@ impl Binder<'_> {
             self.accesses.add(Access::Relation {
                 relation: layer.below,
                 role: (!layer.view.has_option("security_invoker")).then_some(layer.view.owner),
-                privileges: Privileges::of(&[write.privilege()]),
+                privileges: Privileges::of(&write.privileges()),
                 read: Vec::new(),
                 inserted: given(Write::Insert),
                 updated: given(Write::Update),
@@ -295,9 +297,9 @@ fn ids(columns: &ItemColumns, scan: &Scan) -> Vec<ColumnId> {
     ids
 }
 
-fn no_merge(name: &str, kind: &str) -> SqlError {
+fn no_merge(name: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot execute MERGE on relation \"{name}\""))
-        .with_detail(format!("This operation is not supported for {kind}."))
+        .with_detail("This operation is not supported for materialized views.")
 }
 
 fn wrong_target(found: &Relation, write: Write) -> SqlError {
@@ -306,7 +308,7 @@ fn wrong_target(found: &Relation, write: Write) -> SqlError {
         Relation::System(_) => {
             (SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{name}\" is a system catalog"))
         }
-        Relation::Table(_) if write == Write::Merge => return no_merge(name, "materialized views"),
+        Relation::Table(_) if matches!(write, Write::Merge(_)) => return no_merge(name),
         Relation::Sequence(_) => (SqlState::WRONG_OBJECT_TYPE, format!("cannot change sequence \"{name}\"")),
         Relation::Index(_) => (SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is an index")),
         other => (SqlState::WRONG_OBJECT_TYPE, format!("cannot change {} \"{name}\"", other.kind_name())),
