@@ -108,7 +108,7 @@ pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alia
 }
 
 /// The views from a relation down to the table whose rows it shows, or to a view whose INSTEAD OF trigger takes the write.
-/// The table's columns have the defaults that the views give them.
+/// The table's columns have the defaults that the views give them, and in a partition the identity of its ancestors.
 pub fn descend(
     catalog: &Catalog,
     search_path: &[String],
@@ -154,6 +154,12 @@ fn descend_until(
         found = catalog.require_relation(name.schema(), &name.name, search_path)?;
         layers.push(Layer { view, select, below: found.oid(), columns: Vec::new() });
     };
+    let is_partition = table.is_partition();
+    for at in (0..table.columns.len()).filter(|_| is_partition) {
+        if let Some(identity) = catalog.column_identity(&table, &table.columns[at]) {
+            Arc::make_mut(&mut table).columns[at].identity = Some(identity);
+        }
+    }
     // From the table outwards: which column of it each column of each view is.
     let mut below: Vec<(String, Option<usize>)> =
         table.live_columns().map(|(at, column)| (column.name.clone(), Some(at))).collect();

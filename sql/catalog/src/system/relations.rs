@@ -256,6 +256,11 @@ pub(super) fn by_value(data_type: DataType) -> bool {
     !data_type.array && matches!(data_type.length(), 1 | 2 | 4 | 8)
 }
 
+/// `attidentity`
+fn identity_letter(identity: Option<crate::Identity>) -> &'static str {
+    identity.map_or("", |identity| if identity.always { "a" } else { "d" })
+}
+
 fn add_attribute(
     catalog: &crate::Catalog,
     rows: &mut Rows,
@@ -278,7 +283,7 @@ fn add_attribute(
         attcompression: column.tuning.compression.map_or_else(String::new, String::from),
         attoptions: text_array_or_null(&column.tuning.options), attnotnull: column.not_null, atthasdef: column.default.is_some() || column.generated.is_some(),
         atthasmissing: !column.missing.is_null(),
-        attidentity: column.identity.map_or("", |identity| if identity.always { "a" } else { "d" }),
+        attidentity: identity_letter(column.identity),
         attgenerated: if column.generated.is_some() { "s" } else { "" },
         attisdropped: column.dropped, attislocal: true, attcollation: catalog.column_collation(column).unwrap_or(0),
         attacl: acl_items(acl));
@@ -309,6 +314,7 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 rows.amend("attoptions", text_array_or_null(&options));
             }
             if !table.inheritance.parents.is_empty() && !column.dropped {
+                rows.amend("attidentity", identity_letter(context.catalog.column_identity(table, column)).to_datum());
                 rows.amend("attislocal", Datum::Bool(!table.inheritance.inherited_columns.contains(&at)));
                 rows.amend(
                     "attinhcount",

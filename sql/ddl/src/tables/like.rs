@@ -55,7 +55,8 @@ impl LikeClauses {
                 },
                 ..Column::new(&column.name, column.data_type)
             };
-            if let Some(identity) = column.identity.filter(|_| like.includes(LikeOption::Identity))
+            if let Some(identity) =
+                work.catalog.column_identity(&source, column).filter(|_| like.includes(LikeOption::Identity))
                 && let Some(sequence) = work.catalog.sequence(identity.sequence).cloned()
             {
                 let spec = SequenceSpec {

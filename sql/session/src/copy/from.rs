@@ -143,7 +143,7 @@ impl Session {
             let column = &table.columns[at];
             let domain = catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
             column.default.is_some()
-                || column.identity.is_some()
+                || catalog.column_identity(&table, column).is_some()
                 || domain.and_then(|found| found.domain()).is_some_and(|domain| domain.default.is_some())
         };
         if !positions.iter().any(|at| has_default(*at)) {

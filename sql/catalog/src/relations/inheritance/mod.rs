@@ -307,6 +307,15 @@ impl Catalog {
         found
     }
 
+    /// The identity of a column: its own or, in a partition whose column has no default either, that of the nearest ancestor.
+    pub fn column_identity(&self, table: &Table, column: &crate::Column) -> Option<crate::Identity> {
+        let is_open = column.not_null && column.default.is_none() && column.generated.is_none();
+        if column.identity.is_some() || !is_open || !table.is_partition() {
+            return column.identity;
+        }
+        self.ancestors(table.oid).into_iter().find_map(|above| above.columns[above.column(&column.name)?].identity)
+    }
+
     /// The partitions of a partitioned table with their bounds.
     pub fn partitions(&self, table: Oid) -> Option<&Arc<PartitionSet>> {
         let (derived, key) = (self.child_index.summaries.get(&table)?, self.table(table)?.inheritance.key.as_ref()?);

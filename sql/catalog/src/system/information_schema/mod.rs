@@ -269,7 +269,8 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let domain = context.catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
             let shown = context.deparse(|shown| shown.default_definition(table, column))?;
             let (default, generated) = if column.generated.is_some() { (None, shown) } else { (shown, None) };
-            let sequence = column.identity.and_then(|identity| context.catalog.sequence(identity.sequence));
+            let identity = context.catalog.column_identity(table, column);
+            let sequence = identity.and_then(|identity| context.catalog.sequence(identity.sequence));
             let collation = shown_collation(context, column.collation, column.data_type);
             row!(rows,
                 table_catalog: database, table_schema: schema(context, table.schema), table_name: &table.name,
@@ -286,8 +287,8 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 domain_schema: domain.map(|found| schema(context, found.schema)),
                 domain_name: domain.map(|found| &found.name),
                 dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",
-                is_identity: yes_or_no(column.identity.is_some()),
-                identity_generation: column.identity.map(|identity| {
+                is_identity: yes_or_no(identity.is_some()),
+                identity_generation: identity.map(|identity| {
                     if identity.always { "ALWAYS" } else { "BY DEFAULT" }
                 }),
                 identity_start: sequence.map(|sequence| sequence.start.to_string()),

@@ -140,7 +140,8 @@ impl Recursion<'_, '_> {
             return Ok(());
         }
         let table = self.work.table(self.table.oid)?;
-        if !self.descendants.is_empty() && table.columns.last().is_some_and(|added| added.identity.is_some()) {
+        let has_children = !self.descendants.is_empty() && !table.is_partitioned();
+        if has_children && table.columns.last().is_some_and(|added| added.identity.is_some()) {
             return Err(invalid("cannot recursively add identity column to table that has child tables"));
         }
         if self.skips_children() {
@@ -243,13 +244,25 @@ impl Recursion<'_, '_> {
             ColumnAction::DropExpression { .. } if catalog.column_inheritance_count(&self.table, name) > 0 => {
                 return Err(invalid("cannot drop generation expression from inherited column"));
             }
-            ColumnAction::AddIdentity { .. } | ColumnAction::SetIdentity { .. } | ColumnAction::DropIdentity { .. } => {
-                return self.on_table();
-            }
+            ColumnAction::AddIdentity { .. } => return self.alter_identity(at, "add identity to a column"),
+            ColumnAction::SetIdentity { .. } => return self.alter_identity(at, "change identity column"),
+            ColumnAction::DropIdentity { .. } => return self.alter_identity(at, "drop identity from a column"),
             _ => {}
         }
         self.on_table()?;
         self.on_descendants(self.action)
+    }
+
+    /// Partitions store no identity of their ancestors, so they follow a change by themselves.
+    fn alter_identity(&mut self, at: usize, change: &str) -> Result<()> {
+        let column = &self.table.columns[at];
+        if self.work.catalog.column_identity(&self.table, column) != column.identity {
+            return Err(invalid(format!("cannot {change} of a partition")));
+        }
+        if self.table.is_partitioned() && self.skips_children() {
+            return Err(invalid(format!("cannot {change} of only the partitioned table")).with_hint(NO_ONLY));
+        }
+        self.on_table()
     }
 
     /// Makes a column NOT NULL in the descendants. With ONLY, it must be so already in partitions.
@@ -486,11 +499,14 @@ impl DdlTransaction<'_> {
                 );
                 continue;
             }
-            self.append_column(
-                &child,
-                NewColumn { column: inherited_column(parent, column)?, constraints: Vec::new() },
-            )?;
-            self.change_table(oid, |table| table.inheritance.inherited_columns.push(child.columns.len()))?;
+            // A partition has the identity only while its rows get their values.
+            let identity = self.catalog.column_identity(parent, column);
+            let column = alluvium_catalog::Column { identity, ..inherited_column(parent, column)? };
+            self.append_column(&child, NewColumn { column, constraints: Vec::new() })?;
+            self.change_table(oid, |table| {
+                table.columns[child.columns.len()].identity = None;
+                table.inheritance.inherited_columns.push(child.columns.len());
+            })?;
             self.pass_column(&*self.table(oid)?, name)?;
         }
         Ok(())
