@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, comment_key};
-use alluvium_catalog::{Column, Domain, EventTrigger, Oid, Publication, Relation, Subscription, class};
+use alluvium_catalog::{Domain, EventTrigger, Oid, Publication, Relation, Subscription, class};
 use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
 use super::constraints::constraint::constraint_oid;
@@ -163,11 +163,7 @@ fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
 fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Option<Oid>> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
     let oid = constraint_oid(&table, name);
-    let is_not_null = |column: &Column| {
-        column.not_null
-            && names_not_null(name, &column.tuning.not_null_name, &format!("{}_{}", table.name, column.name))
-    };
-    if table.live_columns().any(|(_, column)| is_not_null(column))
+    if crate::constraints::not_null::find(&table, name).is_some()
         || table.marks.unenforced.iter().any(|own| own == name)
     {
         return Ok(oid);

@@ -419,19 +419,9 @@ impl<'a> DdlTransaction<'a> {
     /// A name for a generated object: `table_columns_suffix`, with a number where taken. The longer of the first two parts is cut
     /// to fit. Programs compute these names, so they must be PostgreSQL's.
     pub fn free_name(&self, schema: Oid, table: &str, columns: &str, suffix: &str, taken: &[String]) -> String {
-        let separator = if columns.is_empty() { "" } else { "_" };
-        for attempt in 0.. {
-            let label = if attempt == 0 { suffix.to_owned() } else { format!("{suffix}{attempt}") };
-            let room = MAX_NAME_BYTES - separator.len() - 1 - label.len();
-            let for_columns = columns.len().min((room / 2).max(room.saturating_sub(table.len())));
-            let table = &table[..table.floor_char_boundary(room - for_columns)];
-            let columns = &columns[..columns.floor_char_boundary(for_columns)];
-            let name = format!("{table}{separator}{columns}_{label}");
-            if self.catalog.relation_in(schema, &name).is_none() && !taken.contains(&name) {
-                return name;
-            }
-        }
-        unreachable!("the numbers do not end")
+        let is_free =
+            |name: &str| self.catalog.relation_in(schema, name).is_none() && !taken.iter().any(|other| other == name);
+        generated_name(table, columns, suffix, is_free)
     }
 
     pub fn current_role(&self) -> Result<&Arc<Role>> {
@@ -530,4 +520,21 @@ pub(super) fn duplicate_type(name: &str) -> SqlError {
 /// 42P07.
 pub(super) fn duplicate_relation(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))
+}
+
+/// `table_columns_suffix`, cut to the length of a name, with the first number after it that makes it free.
+pub(crate) fn generated_name(table: &str, columns: &str, suffix: &str, is_free: impl Fn(&str) -> bool) -> String {
+    let separator = if columns.is_empty() { "" } else { "_" };
+    for attempt in 0.. {
+        let label = if attempt == 0 { suffix.to_owned() } else { format!("{suffix}{attempt}") };
+        let room = MAX_NAME_BYTES - separator.len() - 1 - label.len();
+        let for_columns = columns.len().min((room / 2).max(room.saturating_sub(table.len())));
+        let table = &table[..table.floor_char_boundary(room - for_columns)];
+        let columns = &columns[..columns.floor_char_boundary(for_columns)];
+        let name = format!("{table}{separator}{columns}_{label}");
+        if is_free(&name) {
+            return name;
+        }
+    }
+    unreachable!("the numbers do not end")
 }

@@ -176,8 +176,7 @@ impl DdlTransaction<'_> {
         match constraint.kind {
             ConstraintKind::NotNull(column) => {
                 let at = crate::tables::alter_table::position(table, &column)?;
-                table.columns[at].not_null = true;
-                table.columns[at].tuning.not_null_name = constraint.name;
+                self.attach_not_null(table, at, constraint.name)?;
             }
             ConstraintKind::Unenforced => {
                 self.warning(format!("a NOT ENFORCED constraint of table \"{}\" is not kept", table.name));
@@ -285,7 +284,8 @@ impl DdlTransaction<'_> {
 
     /// 42710 when the table has a constraint of this name.
     pub fn require_free_constraint(&self, table: &Table, name: &str) -> Result<()> {
-        if find_constraint(table, name).is_none() && table.constraint_trigger(name).is_none() {
+        let is_not_null = super::not_null::given(table, name).is_some();
+        if find_constraint(table, name).is_none() && table.constraint_trigger(name).is_none() && !is_not_null {
             return Ok(());
         }
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);

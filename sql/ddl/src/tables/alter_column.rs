@@ -45,6 +45,7 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
                 }
                 table.columns[at].not_null = false;
+                table.columns[at].tuning.not_null_name = None;
             }
             ColumnAction::SetDefault(value) => {
                 refuse_identity(old, at)?;

@@ -46,6 +46,11 @@ pub(crate) fn rename(
     if has_row_type(&found) {
         work.require_new_type_name(schema, &to)?;
     }
+
+    let found = match found {
+        Relation::Table(table) => Relation::Table(crate::constraints::not_null::with_stored_names(&table).into()),
+        other => other,
+    };
     put_relation(work, found, |_, _, name| name.clone_from(&to))
 }
 

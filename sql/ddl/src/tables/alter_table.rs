@@ -20,6 +20,7 @@ use super::options::require_heap;
 use crate::constraints::constraint::{
     FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes,
 };
+use crate::constraints::not_null;
 use crate::drop::{Target, missing};
 use crate::expression::evaluate::is_volatile;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
@@ -151,7 +152,15 @@ pub(crate) fn apply(
             if let ast::ConstraintKind::UsingIndex { primary, index } = &constraint.kind {
                 return crate::constraints::using_index::add(work, table, constraint, *primary, &index.name);
             }
-            work.add_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
+            let mut new = NewConstraint::new(constraint, None)?;
+            let ConstraintAttributes { not_valid, no_inherit, .. } = constraint.attributes;
+            if let (ast::ConstraintKind::NotNull(Some(column)), None, true) =
+                (&constraint.kind, &new.name, not_valid || no_inherit)
+            {
+                let is_free = |name: &str| find_constraint(&table, name).is_none();
+                new.name = Some(crate::transaction::generated_name(&table.name, &column.name, "not_null", is_free));
+            }
+            work.add_constraint(&table, new, not_valid)
         }
         AlterConstraint { name, attributes } => {
             lock(work).and_then(|table| work.alter_constraint(&table, &name.name, attributes))
@@ -159,7 +168,10 @@ pub(crate) fn apply(
         RenameConstraint { from, to } => {
             lock(work).and_then(|table| work.rename_constraint(&table, &from.name, to.name.clone()))
         }
-        ValidateConstraint(name) => lock(work).and_then(|table| work.validate_constraint(&table, &name.name)),
+        ValidateConstraint(name) => match lock(work)? {
+            table if not_null::find(&table, &name.name).is_some() => Ok(()),
+            table => work.validate_constraint(&table, &name.name),
+        },
         DropConstraint { if_exists, name, cascade } => {
             lock(work).and_then(|table| work.drop_constraint(&table, &name.name, *if_exists, *cascade))
         }
@@ -389,8 +401,11 @@ impl DdlTransaction<'_> {
     /// ALTER CONSTRAINT: the time at which a foreign key is checked.
     fn alter_constraint(&mut self, old: &Table, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
         refuse_unsupported_attributes(attributes)?;
-        let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
-        let FoundConstraint::ForeignKey(at) = found else {
+        let found = find_constraint(old, name);
+        if found.is_none() && not_null::find(old, name).is_none() {
+            return Err(undefined_constraint(old, name));
+        }
+        let Some(FoundConstraint::ForeignKey(at)) = found else {
             let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", old.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         };
@@ -436,6 +451,10 @@ impl DdlTransaction<'_> {
                 self.put_table(table)
             }
             Some(FoundConstraint::Check(at)) => {
+                // A NOT NULL constraint must not take the name, or a repeated DROP CONSTRAINT IF EXISTS would drop it.
+                if name.contains("_not_null") {
+                    table = not_null::with_stored_names(old);
+                }
                 let check = table.checks.remove(at);
                 self.delete_comments(class::CONSTRAINT, check.oid)?;
                 self.put_table(table)
@@ -443,6 +462,9 @@ impl DdlTransaction<'_> {
             None if let Some(at) = old.marks.unenforced.iter().position(|own| own == name) => {
                 table.marks.unenforced.remove(at);
                 self.put_table(table)
+            }
+            None if let Some(at) = not_null::find(old, name) => {
+                self.alter_column(old, at, &ColumnAction::SetNotNull(false))
             }
             None if old.constraint_trigger(name).is_some() => {
                 let trigger = format!("trigger {name} on table {}", old.name);
@@ -580,12 +602,15 @@ impl DdlTransaction<'_> {
             let message = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        let mut table = Table::clone(old);
+        let mut table = not_null::with_stored_names(old);
         table.columns[at].name = to;
         self.put_table(table)
     }
 
     fn rename_constraint(&mut self, old: &Arc<Table>, from: &str, to: String) -> Result<()> {
+        if let Some(at) = not_null::find(old, from) {
+            return self.rename_not_null(old, at, to);
+        }
         let found = find_constraint(old, from).ok_or_else(|| {
             let message = format!("constraint \"{from}\" for table \"{}\" does not exist", old.name);
             SqlError::new(SqlState::UNDEFINED_OBJECT, message)
@@ -593,10 +618,7 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         match found {
             FoundConstraint::Check(_) | FoundConstraint::ForeignKey(_) => {
-                if find_constraint(old, &to).is_some() {
-                    let message = format!("constraint \"{to}\" for relation \"{}\" already exists", old.name);
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-                }
+                self.require_free_constraint(old, &to)?;
                 match found {
                     FoundConstraint::ForeignKey(at) => table.foreign_keys[at].name = to,
                     FoundConstraint::Check(at) => table.checks[at].name = to,

@@ -203,6 +203,10 @@ impl DdlTransaction<'_> {
                 }
                 ast::ConstraintKind::NotNull(_) => {
                     set_nullable(&mut nullable, false, table, &name)?;
+                    given.iter().try_for_each(|given| match table.column(&name) {
+                        None => self.require_free_constraint(table, given),
+                        Some(_) => Ok(()),
+                    })?;
                     column.tuning.not_null_name = given;
                 }
                 ast::ConstraintKind::Default(expr) => {

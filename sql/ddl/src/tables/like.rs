@@ -40,7 +40,7 @@ impl LikeClauses {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
         };
-        for (_, column) in source.live_columns() {
+        for (at, column) in source.live_columns() {
             let generated = column.generated.as_ref().filter(|_| like.includes(LikeOption::Generated));
             let generated = generated.map(|generated| generated.expression(Some(&source))).transpose()?;
             let mut copy = Column {
@@ -51,6 +51,7 @@ impl LikeClauses {
                 tuning: alluvium_catalog::ColumnTuning {
                     storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),
                     compression: column.tuning.compression.filter(|_| like.includes(LikeOption::Compression)),
+                    not_null_name: crate::constraints::not_null::name_of(&source, at),
                     ..Default::default()
                 },
                 ..Column::new(&column.name, column.data_type)

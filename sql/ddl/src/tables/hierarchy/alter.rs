@@ -10,6 +10,7 @@ use alluvium_syntax::ast::{self, ColumnAction, ColumnDefinition, TableAction, Tr
 use super::create::inherited_column;
 use super::{error, invalid, parts, wrong_kind};
 use crate::constraints::constraint::{FoundConstraint, find_constraint};
+use crate::constraints::not_null;
 use crate::tables::alter_table;
 use crate::tables::create_table::NewColumn;
 use crate::transaction::{DdlTransaction, QualifiedName};
@@ -71,6 +72,12 @@ pub(crate) fn apply(
         AlterColumn { name, action } => recursion.alter_column(&name.name, action),
         RenameColumn { from, .. } => recursion.rename_column(&from.name),
         AddConstraint(constraint) => recursion.add_constraint(constraint),
+        DropConstraint { name, .. } if let Some(at) = not_null::find(&recursion.table, &name.name) => {
+            recursion.drop_not_null(&name.name, at)
+        }
+        RenameConstraint { from, .. } if let Some(at) = not_null::find(&recursion.table, &from.name) => {
+            recursion.rename_not_null(&from.name, at)
+        }
         DropConstraint { name, cascade, .. } => recursion.drop_constraint(&name.name, *cascade),
         AlterConstraint { name, .. } | RenameConstraint { from: name, .. } | ValidateConstraint(name) => {
             recursion.change_constraint(&name.name)
@@ -89,6 +96,11 @@ fn refuse_key_column(table: &Table, name: &str, verb: &str) -> Result<()> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// Whether a parent has a column NOT NULL too.
+fn inherits_not_null(work: &DdlTransaction<'_>, table: &Table, column: &str) -> bool {
+    work.catalog.parents(table).any(|parent| parent.column(column).is_some_and(|at| parent.columns[at].not_null))
 }
 
 impl Recursion<'_, '_> {
@@ -229,9 +241,7 @@ impl Recursion<'_, '_> {
                     .with_hint(NO_ONLY));
             }
             ColumnAction::SetNotNull(false) => {
-                let is_required =
-                    |parent: &Arc<Table>| parent.column(name).is_some_and(|at| parent.columns[at].not_null);
-                if self.table.is_partition() && catalog.parents(&self.table).any(is_required) {
+                if self.table.is_partition() && inherits_not_null(self.work, &self.table, name) {
                     return Err(invalid(format!("column \"{name}\" is marked NOT NULL in parent table")));
                 }
             }
@@ -276,10 +286,54 @@ impl Recursion<'_, '_> {
             let detail = format!("Column \"{name}\" of relation \"{}\" is not already NOT NULL.", first.name);
             return Err(invalid("constraint must be added to child tables too").with_detail(detail).with_hint(NO_ONLY));
         }
-        self.on_descendants(&TableAction::AlterColumn {
-            name: ast::Ident::new(name),
-            action: ColumnAction::SetNotNull(true),
+        let lacking = self.work.catalog.descendants(self.table.oid).into_iter().filter(allows_null);
+        let lacking: Vec<Oid> = lacking.filter(|_| !self.only).map(|child| child.oid).collect();
+        let action = TableAction::AlterColumn { name: ast::Ident::new(&name), action: ColumnAction::SetNotNull(true) };
+        self.on_descendants(&action)?;
+        let inherited = not_null::name_of(&*self.work.table(self.table.oid)?, at);
+        for oid in lacking {
+            let at = alter_table::position(&*self.work.table(oid)?, &name)?;
+            self.work.change_table(oid, |child| child.columns[at].tuning.not_null_name.clone_from(&inherited))?;
+        }
+        Ok(())
+    }
+
+    /// DROP CONSTRAINT of a column's NOT NULL. Descendants keep it if they have it from another parent, or under a name of their own.
+    fn drop_not_null(&mut self, name: &str, at: usize) -> Result<()> {
+        let (table, column) = (self.table.clone(), self.table.columns[at].name.clone());
+        if inherits_not_null(self.work, &table, &column) {
+            return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
+        }
+        if table.is_partitioned() && self.skips_children() {
+            return Err(invalid("cannot remove constraint from only the partitioned table when partitions exist")
+                .with_hint(NO_ONLY));
+        }
+        self.on_table()?;
+        self.drop_inherited(table.oid, &|work, child| {
+            let at = alter_table::position(child, &column)?;
+            let is_own = !child.is_partition() && not_null::find(child, name) != Some(at);
+            let is_key = child.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at));
+            if is_own || is_key || inherits_not_null(work, child, &column) {
+                return Ok(false);
+            }
+            work.alter_column(child, at, &ColumnAction::SetNotNull(false)).map(|()| true)
         })
+    }
+
+    /// RENAME CONSTRAINT of a column's NOT NULL, also in the descendants that have it under this name.
+    fn rename_not_null(&mut self, name: &str, at: usize) -> Result<()> {
+        if self.skips_children() {
+            return Err(invalid(format!("inherited constraint \"{name}\" must be renamed in child tables too")));
+        }
+        if inherits_not_null(self.work, &self.table, &self.table.columns[at].name) {
+            return Err(invalid(format!("cannot rename inherited constraint \"{name}\"")));
+        }
+        for oid in self.descendants.clone() {
+            if not_null::find(&*self.work.table(oid)?, name).is_some() {
+                self.take(oid, self.action)?;
+            }
+        }
+        self.on_table()
     }
 
     fn add_constraint(&mut self, constraint: &ast::Constraint) -> Result<()> {

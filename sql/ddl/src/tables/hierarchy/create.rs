@@ -18,11 +18,12 @@ use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 /// A parent's column as a child gets it. An identity and options are not inherited.
 pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column> {
     let generated = column.generated.as_ref().map(|generated| generated.expression(Some(parent))).transpose()?;
+    let not_null_name = parent.column(&column.name).and_then(|at| crate::constraints::not_null::name_of(parent, at));
     Ok(Column {
         generated: generated.as_ref().map(Definition::pending),
         identity: None,
         missing: Datum::Null,
-        tuning: ColumnTuning { options: Vec::new(), ..column.tuning.clone() },
+        tuning: ColumnTuning { options: Vec::new(), not_null_name, ..column.tuning.clone() },
         ..column.clone()
     })
 }
@@ -86,6 +87,7 @@ impl DdlTransaction<'_> {
                 );
             }
             known.not_null |= column.not_null;
+            known.tuning.not_null_name = known.tuning.not_null_name.take().or(column.tuning.not_null_name);
             known.default = known.default.take().or(column.default);
         }
         Ok(())
@@ -138,6 +140,9 @@ impl DdlTransaction<'_> {
             );
         }
         known.not_null |= column.not_null;
+        if column.not_null {
+            known.tuning.not_null_name = column.tuning.not_null_name;
+        }
         known.identity = column.identity;
         known.generated = column.generated.or(known.generated.take());
         known.default =

@@ -1,0 +1,79 @@
+//! The names of NOT NULL constraints, as PostgreSQL 18 has them. `pg_constraint` does not show these constraints.
+//!
+//! A name is stored only if it was given, or can no longer be derived from the names of the table and the column. A derived name gives
+//! way to every other constraint: `CHECK (a IS NOT NULL)` is often named `t_a_not_null` on PostgreSQL 15.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Table;
+
+use super::constraint::find_constraint;
+use crate::transaction::{DdlTransaction, generated_name};
+
+/// The name of a column's constraint, if it is NOT NULL.
+pub(crate) fn name_of(table: &Table, at: usize) -> Option<String> {
+    let column = Some(&table.columns[at]).filter(|column| column.not_null)?;
+    let is_free = |name: &str| find_constraint(table, name).is_none() && given(table, name).is_none();
+    let derived = || generated_name(&table.name, &column.name, "not_null", is_free);
+    Some(column.tuning.not_null_name.clone().unwrap_or_else(derived))
+}
+
+/// The column whose constraint has this stored name.
+pub(crate) fn given(table: &Table, name: &str) -> Option<usize> {
+    table.columns.iter().position(|column| column.not_null && column.tuning.not_null_name.as_deref() == Some(name))
+}
+
+/// The column whose constraint has this name, unless another kind of constraint has it.
+pub(crate) fn find(table: &Table, name: &str) -> Option<usize> {
+    let found = (0..table.columns.len()).find(|at| name_of(table, *at).as_deref() == Some(name));
+    found.filter(|_| find_constraint(table, name).is_none())
+}
+
+/// A copy of a table with its derived names stored, for a change after which they would be derived otherwise.
+pub(crate) fn with_stored_names(table: &Table) -> Table {
+    let mut changed = table.clone();
+    for (at, column) in changed.columns.iter_mut().enumerate() {
+        column.tuning.not_null_name = name_of(table, at);
+    }
+    changed
+}
+
+impl DdlTransaction<'_> {
+    /// Marks a column of a descriptor NOT NULL. 42710 if the name is taken, and 55000 if the column's constraint has another.
+    pub(crate) fn attach_not_null(&self, table: &mut Table, at: usize, name: Option<String>) -> Result<()> {
+        let column = &table.columns[at];
+        let known = column.tuning.not_null_name.as_ref().filter(|_| column.not_null);
+        let is_new = self.catalog.table(table.oid).is_none();
+        match (&name, known) {
+            (None, _) => {}
+            (Some(name), Some(known)) if name == known => {}
+            // A new table's own name replaces the one of its parent.
+            (Some(name), Some(known)) if is_new && table.inheritance.parents.is_empty() => {
+                let message = format!("conflicting not-null constraint names \"{known}\" and \"{name}\"");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            (Some(name), _) => {
+                self.require_free_constraint(table, name)?;
+                if let Some(known) = name_of(table, at).filter(|known| !is_new && known != name) {
+                    let message = format!(
+                        "cannot create not-null constraint \"{name}\" on column \"{}\" of table \"{}\"",
+                        column.name, table.name
+                    );
+                    return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(
+                        format!("A not-null constraint named \"{known}\" already exists for this column."),
+                    ));
+                }
+            }
+        }
+        table.columns[at].tuning.not_null_name = name.or(known.cloned());
+        table.columns[at].not_null = true;
+        Ok(())
+    }
+
+    /// RENAME CONSTRAINT of a column's constraint.
+    pub(crate) fn rename_not_null(&mut self, old: &Table, at: usize, to: String) -> Result<()> {
+        self.require_free_constraint(old, &to)?;
+        let mut table = old.clone();
+        table.columns[at].tuning.not_null_name = Some(to);
+        self.put_table(table)
+    }
+}
