@@ -99,6 +99,7 @@ impl Globals {
             globals.records.entry(label.clone()).or_default();
         }
         let (database, query) = (escape_literal(target.database()), include_str!("sql/globals.sql"));
+        let query = query.replace("pg_auth_members", memberships(source)?);
         for row in
             source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({query}) globals"))?
         {
@@ -120,6 +121,12 @@ impl Globals {
     fn warn(&mut self, label: &str, message: &str) {
         self.findings.push(Finding::new(Level::Warning, label, message));
     }
+}
+
+/// The relation that has all memberships of a server, with their options. Alluvium's `pg_auth_members` omits the restricted ones.
+fn memberships(server: &mut Server) -> Result<&'static str> {
+    let is_alluvium = server.exists("SELECT 1 WHERE to_regclass('pg_catalog.alluvium_memberships') IS NOT NULL")?;
+    Ok(if is_alluvium { "pg_catalog.alluvium_memberships" } else { "pg_auth_members" })
 }
 
 fn password_problem(stored: Option<&str>) -> &'static str {
@@ -266,7 +273,8 @@ fn missing_roles(source: &mut Server, target: &mut Server, imported: &BTreeSet<S
     let ordinary = "SELECT rolname FROM pg_roles WHERE NOT rolsuper AND rolname !~ '^(pg|alluvium_import)_'";
     let candidates = &target.names(ordinary)? - &source.names("SELECT rolname FROM pg_roles")?;
     let mut missing = &candidates & &target.names(include_str!("sql/users.sql"))?;
-    let links = target.rows("SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM pg_auth_members")?;
+    let catalog = memberships(target)?;
+    let links = target.rows(&format!("SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM {catalog}"))?;
     loop {
         let count = missing.len();
         for link in &links {

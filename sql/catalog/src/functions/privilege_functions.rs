@@ -178,7 +178,8 @@ impl Call<'_> {
         Ok(Some(asked.iter().any(has)))
     }
 
-    /// `pg_has_role([role,] role, privileges)`: MEMBER is any membership, USAGE one whose rights are inherited.
+    /// `pg_has_role([role,] role, privileges)`: MEMBER is any membership, USAGE one whose rights are inherited, and SET one that
+    /// allows SET ROLE.
     pub(crate) fn has_role(&self, args: &[Datum]) -> Result<Datum> {
         let (member, role, privileges) = match args {
             [role, Datum::Text(privileges)] => (self.caller, self.role(role)?, privileges),
@@ -189,8 +190,9 @@ impl Call<'_> {
         for word in privileges.split(',') {
             let (word, with_option) = split_option(word);
             let has = match word.as_str() {
-                "USAGE" | "MEMBER" if with_option => catalog.is_admin_of(member, role),
+                "USAGE" | "MEMBER" | "SET" if with_option => catalog.is_admin_of(member, role),
                 "USAGE" => catalog.acts_as(member, role),
+                "SET" => catalog.can_set_role(member, role),
                 "MEMBER" => catalog.is_superuser(member) || catalog.is_member(member, role),
                 _ => return Err(unrecognized(&word)),
             };

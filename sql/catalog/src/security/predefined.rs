@@ -53,7 +53,7 @@ pub fn is_predefined(role: Oid) -> bool {
 /// All of them.
 pub fn roles() -> impl Iterator<Item = Role> {
     ROLES.iter().map(|(oid, name)| {
-        let of = |role| Membership { role, admin_option: false, grantor: BOOTSTRAP_ROLE_OID };
+        let of = |role| Membership::new(role, BOOTSTRAP_ROLE_OID);
         let member_of = match *oid {
             MONITOR_OID => vec![of(READ_ALL_SETTINGS_OID), of(READ_ALL_STATS_OID), of(STAT_SCAN_TABLES_OID)],
             _ => Vec::new(),

@@ -6,7 +6,10 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
-use crate::{Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, Schema};
+use crate::{
+    Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Membership, Oid, PG_CATALOG_OID, Privilege, Relation, Role,
+    Schema,
+};
 
 /// A statement's access to one relation or schema, and the role whose privileges apply. The binder collects them while
 /// it resolves names.
@@ -30,16 +33,29 @@ pub enum Access {
     },
 }
 
+/// The memberships that a walk from role to role follows.
+#[derive(Clone, Copy)]
+enum Follow {
+    All,
+    Inherited,
+    Settable,
+}
+
 /// Membership.
 impl Catalog {
     /// Whether `member` is `role`, or a member of it directly or through others.
     pub fn is_member(&self, member: Oid, role: Oid) -> bool {
-        member == role || self.reaches(member, role, false)
+        member == role || self.reaches(member, role, Follow::All)
+    }
+
+    /// Whether `member` may become `role` by SET ROLE, or give it an object.
+    pub fn can_set_role(&self, member: Oid, role: Oid) -> bool {
+        member == role || self.is_superuser(member) || self.reaches(member, role, Follow::Settable)
     }
 
     /// Whether a role has the rights of another: as a superuser, as that role, or as a member that inherits.
     pub fn acts_as(&self, role: Oid, other: Oid) -> bool {
-        role == other || self.is_superuser(role) || self.reaches(role, other, true)
+        role == other || self.is_superuser(role) || self.reaches(role, other, Follow::Inherited)
     }
 
     /// Whether the role exists and is a superuser.
@@ -53,9 +69,7 @@ impl Catalog {
         let mut at = 0;
         while let Some(next) = seen.get(at).copied() {
             at += 1;
-            let inherits = self.role(next).is_some_and(|role| role.inherit);
-            let of = self.memberships(next).filter(|_| inherits).collect::<Vec<_>>();
-            of.into_iter().for_each(|role| {
+            self.memberships(next, Follow::Inherited).for_each(|role| {
                 if !seen.contains(&role) {
                     seen.push(role)
                 }
@@ -68,26 +82,31 @@ impl Catalog {
     pub fn is_admin_of(&self, role: Oid, of: Oid) -> bool {
         self.is_superuser(role)
             || self.roles().any(|member| {
-                let admin = |membership: &crate::Membership| membership.role == of && membership.admin_option;
-                self.is_member(role, member.oid) && member.member_of.iter().any(admin)
+                let admin = |membership: &Membership| membership.role == of && membership.admin_option;
+                member.member_of.iter().any(admin)
+                    && (self.acts_as(role, member.oid) || self.can_set_role(role, member.oid))
             })
     }
 
     /// Roles that it is a member of directly. The owner of the database is a member of `pg_database_owner`.
-    fn memberships(&self, role: Oid) -> impl Iterator<Item = Oid> + '_ {
+    fn memberships(&self, role: Oid, follow: Follow) -> impl Iterator<Item = Oid> + '_ {
         let owns_database = self.database(self.database_oid()).is_some_and(|database| database.owner == role);
-        let granted = self.role(role).into_iter().flat_map(|role| &role.member_of).map(|membership| membership.role);
-        granted.chain(owns_database.then_some(DATABASE_OWNER_OID))
+        let implied = owns_database.then(|| Membership::new(DATABASE_OWNER_OID, BOOTSTRAP_ROLE_OID));
+        self.role(role).into_iter().flat_map(move |member| {
+            let is_followed = move |membership: &Membership| match follow {
+                Follow::All => true,
+                Follow::Inherited => membership.is_inherited_by(member),
+                Follow::Settable => !membership.forbids_set,
+            };
+            member.member_of.iter().copied().chain(implied).filter(is_followed).map(|membership| membership.role)
+        })
     }
 
-    fn reaches(&self, from: Oid, to: Oid, by_inheritance: bool) -> bool {
+    fn reaches(&self, from: Oid, to: Oid, follow: Follow) -> bool {
         let mut seen = Vec::new();
         let mut open = vec![from];
         while let Some(next) = open.pop() {
-            if by_inheritance && !self.role(next).is_some_and(|role| role.inherit) {
-                continue;
-            }
-            for role in self.memberships(next) {
+            for role in self.memberships(next, follow) {
                 if role == to {
                     return true;
                 }

@@ -45,12 +45,35 @@ pub struct DefaultPrivileges {
 }
 
 /// GRANT role TO role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Membership {
     pub role: Oid,
     pub admin_option: bool,
     pub grantor: Oid,
+    /// WITH INHERIT. `None`: the member's attribute decides, as in PostgreSQL 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherit_option: Option<bool>,
+    /// WITH SET FALSE.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forbids_set: bool,
+}
+
+impl Membership {
+    /// A membership without options.
+    pub fn new(role: Oid, grantor: Oid) -> Self {
+        Self { role, admin_option: false, grantor, inherit_option: None, forbids_set: false }
+    }
+
+    /// Whether its member has the role's privileges without SET ROLE.
+    pub fn is_inherited_by(&self, member: &Role) -> bool {
+        self.inherit_option.unwrap_or(member.inherit)
+    }
+
+    /// Whether a GRANT without INHERIT and SET, which is all that `pg_auth_members` can describe, would give its member more.
+    pub fn is_restricted_for(&self, member: &Role) -> bool {
+        self.forbids_set || member.inherit && !self.is_inherited_by(member)
+    }
 }
 
 impl Role {

@@ -213,7 +213,8 @@ fn pg_group(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for role in context.catalog.roles() {
-        for member in &role.member_of {
+        // `pg_dumpall` would grant a restricted membership in full: see `alluvium_memberships`.
+        for member in role.member_of.iter().filter(|member| !member.is_restricted_for(role)) {
             row!(rows,
                 roleid: member.role, member: role.oid, grantor: member.grantor, admin_option: member.admin_option);
         }

@@ -30,9 +30,6 @@ system_views! { "pg_catalog"
     3576 pg_transform = empty {
         oid: OID, trftype: OID, trflang: OID, trffromsql: REGPROC, trftosql: REGPROC
     }
-    3592 pg_shseclabel = empty {
-        objoid: OID, classoid: OID, provider: TEXT, label: TEXT
-    }
     1214 pg_shdepend = empty {
         dbid: OID, classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, deptype: INTERNAL_CHAR
     }

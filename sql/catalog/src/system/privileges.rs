@@ -1,14 +1,22 @@
-//! `pg_default_acl`: the privileges set by ALTER DEFAULT PRIVILEGES.
+//! Default privileges, and the rights that the catalogs of PostgreSQL 15 have no place for. Dumps keep those as security labels.
 
 use alluvium_base::error::Result;
+use alluvium_types::text::quote_identifier;
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, row, system_views};
 use crate::security::acl::Securable;
+use crate::security::predefined::is_predefined;
 
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {
         oid: OID, defaclrole: OID, defaclnamespace: OID, defaclobjtype: INTERNAL_CHAR, defaclacl: TEXT_ARRAY
+    }
+    3592 pg_shseclabel = pg_shseclabel {
+        objoid: OID, classoid: OID, provider: TEXT, label: TEXT
+    }
+    12960 alluvium_memberships = alluvium_memberships {
+        roleid: OID, member: OID, grantor: OID, admin_option: BOOL, inherit_option: BOOL, set_option: BOOL
     }
 }
 
@@ -29,6 +37,43 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: super::relations::derived_oid(role.oid, number as u32), defaclrole: role.oid,
                 defaclnamespace: defaults.schema, defaclobjtype: letter, defaclacl: acl_items(acl));
+        }
+    }
+    Ok(())
+}
+
+fn alluvium_memberships(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for member in context.catalog.roles() {
+        for found in &member.member_of {
+            row!(rows,
+                roleid: found.role, member: member.oid, grantor: found.grantor, admin_option: found.admin_option,
+                inherit_option: found.is_inherited_by(member), set_option: !found.forbids_set);
+        }
+    }
+    Ok(())
+}
+
+/// A label for each membership with INHERIT or SET: the words of its GRANT.
+fn pg_shseclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    const PG_AUTHID: u32 = 1260;
+    let catalog = context.catalog;
+    for member in catalog.roles() {
+        for found in member.member_of.iter().filter(|found| found.inherit_option.is_some() || found.forbids_set) {
+            let (Some(role), grantor) = (catalog.role(found.role), catalog.role(found.grantor)) else { continue };
+            let inherit = found.inherit_option.map_or_else(String::new, |value| format!(", INHERIT {value}"));
+            let granted_by =
+                grantor.map_or_else(String::new, |by| format!(" GRANTED BY {}", quote_identifier(&by.name)));
+            let label = format!(
+                "{} TO {} WITH ADMIN {}{inherit}, SET {}{granted_by}",
+                quote_identifier(&role.name),
+                quote_identifier(&member.name),
+                found.admin_option,
+                !found.forbids_set
+            );
+            // `pg_dumpall` creates roles in the order of their names, each with its labels.
+            let created = [member, role].into_iter().chain(grantor).filter(|role| !is_predefined(role.oid));
+            let last = created.max_by_key(|role| &role.name).unwrap_or(member);
+            row!(rows, objoid: last.oid, classoid: PG_AUTHID, provider: "alluvium_membership", label: label);
         }
     }
     Ok(())

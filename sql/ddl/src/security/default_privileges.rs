@@ -29,7 +29,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDefaultPrivi
     }
     for role in roles {
         let name = work.catalog.role(role).map_or(String::new(), |role| role.name.clone());
-        if !work.catalog.is_superuser(work.context.role) && !work.catalog.is_member(work.context.role, role) {
+        if !work.catalog.acts_as(work.context.role, role) && !work.catalog.can_set_role(work.context.role, role) {
             let message = format!("must be member of role \"{name}\"");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }

@@ -8,29 +8,54 @@ use alluvium_syntax::ast::GrantRole;
 
 use crate::transaction::DdlTransaction;
 
+/// The options that a statement gives to a membership. It keeps the others.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MembershipOptions {
+    admin: Option<bool>,
+    inherit: Option<bool>,
+    set: Option<bool>,
+}
+
+impl MembershipOptions {
+    /// WITH ADMIN OPTION, or no option.
+    pub(crate) fn admin(is_admin: bool) -> Self {
+        Self { admin: is_admin.then_some(true), ..Self::default() }
+    }
+
+    fn of(statement: &GrantRole) -> Result<Self> {
+        let mut options = Self::default();
+        for (option, value) in &statement.options {
+            let slot = match option.name.as_str() {
+                "admin" => &mut options.admin,
+                "inherit" => &mut options.inherit,
+                "set" => &mut options.set,
+                name => {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized role option \"{name}\"")));
+                }
+            };
+            *slot = Some(*value);
+        }
+        Ok(options)
+    }
+
+    fn applied_to(self, known: Membership, member: &Role) -> Membership {
+        Membership {
+            admin_option: self.admin.unwrap_or(known.admin_option),
+            inherit_option: match self.inherit {
+                // Dumps of PostgreSQL 16 and later write this out for every membership. It stays one that version 15 can describe.
+                Some(true) if member.inherit => None,
+                given => given.or(known.inherit_option),
+            },
+            forbids_set: self.set.map_or(known.forbids_set, |may_set| !may_set),
+            ..known
+        }
+    }
+}
+
 /// `GRANT role TO role` and `REVOKE role FROM role`. As in PostgreSQL 15, no membership depends on another, so CASCADE and
 /// RESTRICT mean the same.
 pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> Result<()> {
-    let grant = !statement.revoke;
-    for (option, value) in &statement.options {
-        match option.name.as_str() {
-            "admin" if *value == grant => {}
-            "admin" => return Err(SqlError::unsupported("WITH ADMIN FALSE")),
-            // Dumps of PostgreSQL 16 and later write out what a membership has anyway.
-            "set" if grant && *value => {}
-            "inherit"
-                if grant
-                    && statement
-                        .members
-                        .iter()
-                        .all(|member| work.role(member).is_ok_and(|member| member.inherit == *value)) => {}
-            name @ ("inherit" | "set") => {
-                return Err(SqlError::unsupported(format!("the {} option of a membership", name.to_uppercase())));
-            }
-            name => return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized role option \"{name}\""))),
-        }
-    }
-    let admin = statement.options.iter().any(|(option, _)| option.name == "admin");
+    let (grant, options) = (!statement.revoke, MembershipOptions::of(statement)?);
     let grantor =
         statement.grantor.as_ref().map_or(Ok(work.context.role), |role| work.role(role).map(|role| role.oid))?;
     if grant && grantor != work.context.role {
@@ -44,8 +69,8 @@ pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &GrantRole) -> R
             work.lock(member, TableLockMode::AccessExclusive)?;
             work.refresh()?;
             match grant {
-                true => work.add_member(role.oid, member, admin, grantor)?,
-                false => work.remove_member(role.oid, member, admin)?,
+                true => work.add_member(role.oid, member, options, grantor)?,
+                false => work.remove_member(role.oid, member, (!statement.options.is_empty()).then_some(options))?,
             }
         }
     }
@@ -68,7 +93,13 @@ impl DdlTransaction<'_> {
     }
 
     /// Makes `member` a member of `role`.
-    pub fn add_member(&mut self, role: Oid, member: Oid, admin_option: bool, grantor: Oid) -> Result<()> {
+    pub(crate) fn add_member(
+        &mut self,
+        role: Oid,
+        member: Oid,
+        options: MembershipOptions,
+        grantor: Oid,
+    ) -> Result<()> {
         let catalog = &self.catalog;
         let name = |oid: Oid| catalog.role(oid).map_or_else(|| oid.to_string(), |role| role.name.clone());
         let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
@@ -84,19 +115,19 @@ impl DdlTransaction<'_> {
         let Some(found) = catalog.role(member) else { return Err(SqlError::internal("a role no longer exists")) };
         let mut changed = Role::clone(found);
         match changed.member_of.iter_mut().find(|membership| membership.role == role) {
-            Some(known) if known.admin_option || !admin_option => {
+            Some(known) if options.applied_to(*known, found) == *known => {
                 let message = format!("role \"{}\" is already a member of role \"{}\"", name(member), name(role));
                 self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
                 return Ok(());
             }
-            Some(known) => (known.admin_option, known.grantor) = (true, grantor),
-            None => changed.member_of.push(Membership { role, admin_option, grantor }),
+            Some(known) => *known = Membership { grantor, ..options.applied_to(*known, found) },
+            None => changed.member_of.push(options.applied_to(Membership::new(role, grantor), found)),
         }
         self.put(Object::Role(changed))
     }
 
-    /// Takes a membership, or only its admin option, away.
-    pub fn remove_member(&mut self, role: Oid, member: Oid, option_only: bool) -> Result<()> {
+    /// Takes a membership, or only some of its options, away.
+    pub(crate) fn remove_member(&mut self, role: Oid, member: Oid, options: Option<MembershipOptions>) -> Result<()> {
         let Some(found) = self.catalog.role(member) else { return Ok(()) };
         let mut changed = Role::clone(found);
         if !changed.member_of.iter().any(|of| of.role == role) {
@@ -104,9 +135,13 @@ impl DdlTransaction<'_> {
             self.warning(format!("role \"{}\" is not a member of role \"{}\"", name(member), name(role)));
             return Ok(());
         }
-        match option_only {
-            true => changed.member_of.iter_mut().filter(|of| of.role == role).for_each(|of| of.admin_option = false),
-            false => changed.member_of.retain(|membership| membership.role != role),
+        match options {
+            Some(options) => changed
+                .member_of
+                .iter_mut()
+                .filter(|of| of.role == role)
+                .for_each(|of| *of = options.applied_to(*of, found)),
+            None => changed.member_of.retain(|membership| membership.role != role),
         }
         self.put(Object::Role(changed))
     }

@@ -199,9 +199,10 @@ impl DdlTransaction<'_> {
         if self.catalog.is_superuser(role) {
             return Ok(());
         }
-        if !self.catalog.is_member(role, owner) {
+        if !self.catalog.can_set_role(role, owner) {
             let name = self.catalog.role(owner).map_or(String::new(), |role| role.name.clone());
-            let message = format!("must be member of role \"{name}\"");
+            let needed = if self.catalog.is_member(role, owner) { "able to SET ROLE" } else { "member of role" };
+            let message = format!("must be {needed} \"{name}\"");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         if schema == 0 { Ok(()) } else { self.catalog.require_schema_privilege(owner, schema, Privilege::Create) }

@@ -10,6 +10,7 @@ use alluvium_syntax::ast::{
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
 
+use super::membership::MembershipOptions;
 use crate::drop::missing;
 use crate::transaction::DdlTransaction;
 
@@ -127,12 +128,11 @@ impl DdlTransaction<'_> {
         for of in memberships.of.iter().copied() {
             let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role no longer exists"))?;
             self.require_admin_of(&found)?;
-            self.add_member(of, role, false, self.context.role)?;
+            self.add_member(of, role, MembershipOptions::default(), self.context.role)?;
         }
-        memberships
-            .members
-            .iter()
-            .try_for_each(|(member, admin)| self.add_member(role, *member, *admin, self.context.role))
+        memberships.members.iter().try_for_each(|(member, admin)| {
+            self.add_member(role, *member, MembershipOptions::admin(*admin), self.context.role)
+        })
     }
 }
 
@@ -188,8 +188,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Res
         RoleAction::Members { remove, members } => {
             work.require_admin_of(&role)?;
             members.iter().try_for_each(|member| match (work.role(member)?.oid, remove) {
-                (member, true) => work.remove_member(role.oid, member, false),
-                (member, false) => work.add_member(role.oid, member, false, work.context.role),
+                (member, true) => work.remove_member(role.oid, member, None),
+                (member, false) => work.add_member(role.oid, member, MembershipOptions::default(), work.context.role),
             })
         }
         RoleAction::Setting { database: Some(_), .. } => Err(SqlError::unsupported("ALTER ROLE … IN DATABASE")),
@@ -293,7 +293,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
             .filter(|other| other.member_of.iter().any(|member| member.role == role.oid))
             .map(|other| other.oid)
             .collect();
-        members.into_iter().try_for_each(|member| work.remove_member(role.oid, member, false))?;
+        members.into_iter().try_for_each(|member| work.remove_member(role.oid, member, None))?;
         work.delete_comments(class::ROLE, role.oid)?;
         work.delete(ObjectKind::Role, role.oid)?;
     }

@@ -193,8 +193,7 @@ pub(crate) fn set_role(
         .ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist")))?;
     let session = settings.typed().session_role;
     let (allowed, refusal) = if is_role {
-        let member = catalog.is_superuser(session.oid) || catalog.is_member(session.oid, role.oid);
-        (member, format!("permission denied to set role \"{name}\""))
+        (catalog.can_set_role(session.oid, role.oid), format!("permission denied to set role \"{name}\""))
     } else {
         let login_is_superuser = catalog.is_superuser(login.oid);
         (login_is_superuser || role.oid == login.oid, "permission denied to set session authorization".to_owned())

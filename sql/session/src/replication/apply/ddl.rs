@@ -81,7 +81,7 @@ fn permitted_role(subscription: &Subscription, row: &DdlRow, catalog: &Catalog) 
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
             .with_hint("Take these rights from the role, or skip the transaction."));
     }
-    if catalog.is_superuser(limit) || (catalog.is_member(limit, role) && !catalog.is_superuser(role)) {
+    if catalog.is_superuser(limit) || (catalog.can_set_role(limit, role) && !catalog.is_superuser(role)) {
         return Ok(role);
     }
     Err(refused(format!("permission denied to execute replicated DDL as role \"{name}\"")))
