@@ -95,7 +95,7 @@ pub use routines::operator::{Cast, CastMethod, Operator, OperatorHints};
 pub use routines::routine::VisibleFunctions;
 pub use security::policy::{Policy, PolicyCommand, RowSecurity};
 pub use security::predefined::{
-    CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
+    CHECKPOINT_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
     SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use security::rights::{Access, denied};

@@ -187,6 +187,7 @@ fn run(
             journal,
             reach: Default::default(),
             outcome: Default::default(),
+            owner_search_path: None,
         };
         let tag = dispatch_and_collect(statement, &mut inner)?;
         inner.lock_published_tables(statement, &work.catalog)?;

@@ -36,6 +36,8 @@ pub(super) struct DdlTransaction<'a> {
     /// The kinds of objects that the statement has worked on so far.
     pub reach: Cell<Reach>,
     pub outcome: Outcome,
+    /// The search path of a query that runs as another role than the statement.
+    pub owner_search_path: Option<Vec<String>>,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -91,6 +93,7 @@ impl<'a> DdlTransaction<'a> {
             journal: None,
             reach: Cell::default(),
             outcome: Outcome::default(),
+            owner_search_path: None,
         })
     }
 
@@ -295,6 +298,17 @@ impl<'a> DdlTransaction<'a> {
         })
     }
 
+    /// The same for a relation that the current role may maintain; for an index, its table.
+    pub fn lock_maintained(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Option<Relation>> {
+        self.lock_relation_if(name, mode, |work, found| {
+            let table = if let Relation::Index(index) = found { index.table.oid } else { found.oid() };
+            match work.catalog.has_privilege(work.context.role, table, Privilege::Maintain) {
+                true => Ok(()),
+                false => work.require_owner(found.owner(), found.kind_name(), found.name()),
+            }
+        })
+    }
+
     /// The same where `check` agrees. It is asked before the lock: a role without rights must not hold up others.
     pub fn lock_relation_if(
         &mut self,
@@ -346,14 +360,7 @@ impl<'a> DdlTransaction<'a> {
 
     /// The table or materialized view of this name, locked.
     pub fn lock_stored(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Arc<Table>> {
-        match self.lock_own_relation(name, mode)? {
-            Some(Relation::Table(table)) => Ok(table),
-            Some(Relation::System(view)) => Err(system_relation(view.name)),
-            Some(other) => {
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", other.name())))
-            }
-            None => Err(undefined_relation(name)),
-        }
+        stored_relation(self.lock_own_relation(name, mode)?, name)
     }
 
     /// OID of an existing schema.
@@ -537,4 +544,14 @@ pub(crate) fn generated_name(table: &str, columns: &str, suffix: &str, is_free: 
         }
     }
     unreachable!("the numbers do not end")
+}
+
+/// The table or materialized view that a name has found.
+pub(crate) fn stored_relation(found: Option<Relation>, name: &QualifiedName) -> Result<Arc<Table>> {
+    match found {
+        Some(Relation::Table(table)) => Ok(table),
+        Some(Relation::System(view)) => Err(system_relation(view.name)),
+        Some(other) => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", other.name()))),
+        None => Err(undefined_relation(name)),
+    }
 }

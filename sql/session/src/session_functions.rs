@@ -313,7 +313,7 @@ impl SessionFunctions for SessionContext {
     }
 
     fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        self.restricted(owner, run)
+        self.maintain_as(owner, run)
     }
 
     fn vector_settings(&self) -> alluvium_types::functions::VectorSettings {

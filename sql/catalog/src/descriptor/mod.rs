@@ -190,6 +190,8 @@ pub enum Privilege {
     Temporary,
     Connect,
     Execute,
+    /// Tables: ANALYZE, CLUSTER, LOCK, REFRESH, REINDEX and VACUUM. The owner always has it, and neither ALL nor an `aclitem` does.
+    Maintain,
 }
 
 /// Privileges of one role on one object.

@@ -273,15 +273,18 @@ impl Catalog {
             let letters: String = entry.held.iter().map(letter).collect();
             format!("{}={letters}/{}", name(entry.grantee), name(entry.grantor))
         };
-        Some(Acl::of(kind, owner, stored, column).entries().map(shown).collect())
+        Some(Acl::of(kind, owner, stored, column).entries().map(|entry| shown(&entry)).collect())
     }
 }
 
 impl Privilege {
     /// All, in the order in which an `aclitem` has their letters.
-    pub const ALL: [Privilege; 12] = {
+    pub const ALL: [Privilege; 13] = {
         use Privilege::*;
-        [Insert, Select, Update, Delete, Truncate, References, Trigger, Execute, Usage, Create, Temporary, Connect]
+        [
+            Insert, Select, Update, Delete, Truncate, References, Trigger, Execute, Usage, Create, Temporary, Connect,
+            Maintain,
+        ]
     };
 
     /// Its letter in an `aclitem`.
@@ -299,6 +302,7 @@ impl Privilege {
             Privilege::Temporary => 'T',
             Privilege::Connect => 'c',
             Privilege::Execute => 'X',
+            Privilege::Maintain => 'm',
         }
     }
 
@@ -317,6 +321,7 @@ impl Privilege {
             Privilege::Temporary => "TEMPORARY",
             Privilege::Connect => "CONNECT",
             Privilege::Execute => "EXECUTE",
+            Privilege::Maintain => "MAINTAIN",
         }
     }
 

@@ -296,7 +296,7 @@ fn split_option(word: &str) -> (String, bool) {
 fn asked(kind: Securable, privileges: &str) -> Result<Vec<Asked>> {
     let one = |word: &str| {
         let (word, with_option) = split_option(word);
-        let known = Privilege::from_word(&word).filter(|known| kind.all().contains(Privileges::of(&[*known])));
+        let known = Privilege::from_word(&word).filter(|known| kind.grantable().contains(Privileges::of(&[*known])));
         known.map(|privilege| Asked { privilege, with_option }).ok_or_else(|| unrecognized(&word))
     };
     privileges.split(',').map(one).collect()

@@ -23,6 +23,9 @@ impl Privileges {
     /// No privilege.
     pub const NONE: Privileges = Privileges(0);
 
+    /// MAINTAIN, which PostgreSQL 15 does not have.
+    pub const MAINTAIN: Privileges = Privileges::of(&[Privilege::Maintain]);
+
     /// The set of these.
     pub const fn of(privileges: &[Privilege]) -> Self {
         let (mut bits, mut at) = (0, 0);
@@ -94,7 +97,12 @@ pub enum Securable {
 }
 
 impl Securable {
-    /// All privileges that apply to this kind of object.
+    /// All privileges that can be granted on this kind of object.
+    pub const fn grantable(self) -> Privileges {
+        self.all().union(if matches!(self, Self::Relation) { Privileges::MAINTAIN } else { Privileges::NONE })
+    }
+
+    /// The privileges of GRANT ALL. They lack MAINTAIN, because `pg_dump` writes ALL for those of version 15.
     pub const fn all(self) -> Privileges {
         use Privilege::*;
         match self {
@@ -217,9 +225,15 @@ impl Acl {
         grants
     }
 
-    /// The entries that say something.
-    pub fn entries(&self) -> impl Iterator<Item = &AclEntry> {
-        self.entries.iter().filter(|entry| !entry.held.is_empty())
+    /// The entries that say something, as the catalogs of PostgreSQL 15 show them: without MAINTAIN.
+    pub fn entries(&self) -> impl Iterator<Item = AclEntry> {
+        let shown = |entry: &AclEntry| AclEntry { held: entry.held.minus(Privileges::MAINTAIN), ..*entry };
+        self.entries.iter().map(shown).filter(|entry| !entry.held.is_empty())
+    }
+
+    /// The entries that have MAINTAIN.
+    pub fn maintainers(&self) -> impl Iterator<Item = &AclEntry> {
+        self.entries.iter().filter(|entry| entry.held.contains(Privileges::MAINTAIN))
     }
 
     /// A role's privileges and grant options: its own, PUBLIC's and inherited ones.

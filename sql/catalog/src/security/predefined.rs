@@ -22,6 +22,8 @@ pub const WRITE_SERVER_FILES_OID: Oid = 4570;
 pub const READ_SERVER_FILES_OID: Oid = 4569;
 /// `pg_checkpoint`
 pub const CHECKPOINT_OID: Oid = 4544;
+/// `pg_maintain`: has MAINTAIN on all tables.
+pub const MAINTAIN_OID: Oid = 6337;
 /// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
 pub const READ_HISTORY_OID: Oid = 9900;
 
@@ -42,6 +44,7 @@ const ROLES: &[(Oid, &str)] = &[
     (DATABASE_OWNER_OID, "pg_database_owner"),
     (READ_ALL_DATA_OID, "pg_read_all_data"),
     (WRITE_ALL_DATA_OID, "pg_write_all_data"),
+    (MAINTAIN_OID, "pg_maintain"),
     (READ_HISTORY_OID, "pg_read_history"),
 ];
 

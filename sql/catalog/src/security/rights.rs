@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
-use super::predefined::{DATABASE_OWNER_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
+use super::predefined::{DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
 use crate::{
     Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Membership, Oid, PG_CATALOG_OID, Privilege, Relation, Role,
     Schema,
@@ -155,12 +155,14 @@ impl Catalog {
         }
         self.allows(role, relation.securable(), relation.owner(), relation.privileges(), privilege)
             || self.has_by_role(role, relation.oid(), privilege)
+            || privilege == Privilege::Maintain && self.acts_as(role, relation.owner())
     }
 
-    /// Whether `pg_read_all_data` or `pg_write_all_data` gives the privilege.
+    /// Whether `pg_read_all_data`, `pg_write_all_data` or `pg_maintain` gives the privilege.
     fn has_by_role(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         match privilege {
             Privilege::Select => self.acts_as(role, READ_ALL_DATA_OID),
+            Privilege::Maintain => self.acts_as(role, MAINTAIN_OID),
             // A writer of `cron.job` could run commands as a superuser.
             Privilege::Insert | Privilege::Update | Privilege::Delete => {
                 self.acts_as(role, WRITE_ALL_DATA_OID) && !self.is_extension_member(relation)

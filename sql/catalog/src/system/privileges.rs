@@ -5,8 +5,9 @@ use alluvium_types::text::quote_identifier;
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, row, system_views};
-use crate::security::acl::Securable;
+use crate::security::acl::{Acl, AclEntry, PUBLIC_ROLE, Privileges, Securable};
 use crate::security::predefined::is_predefined;
+use crate::{Catalog, Relation};
 
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {
@@ -17,6 +18,9 @@ system_views! { "pg_catalog"
     }
     12960 alluvium_memberships = alluvium_memberships {
         roleid: OID, member: OID, grantor: OID, admin_option: BOOL, inherit_option: BOOL, set_option: BOOL
+    }
+    12961 alluvium_maintainers = alluvium_maintainers {
+        relid: OID, grantee: OID, grantor: OID, is_grantable: BOOL
     }
 }
 
@@ -77,4 +81,39 @@ fn pg_shseclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The grants of MAINTAIN.
+fn maintainers(catalog: &Catalog) -> Vec<(Relation, AclEntry)> {
+    let tables = catalog.tables().cloned().map(Relation::Table);
+    let mut found = Vec::new();
+    for relation in tables.chain(catalog.views().cloned().map(Relation::View)) {
+        let acl = Acl::of(Securable::Relation, relation.owner(), relation.privileges(), None);
+        found.extend(acl.maintainers().map(|entry| (relation.clone(), *entry)));
+    }
+    found
+}
+
+fn alluvium_maintainers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (relation, entry) in maintainers(context.catalog) {
+        row!(rows,
+            relid: relation.oid(), grantee: entry.grantee, grantor: entry.grantor,
+            is_grantable: entry.options.contains(Privileges::MAINTAIN));
+    }
+    Ok(())
+}
+
+/// A label for each grant of MAINTAIN: the words of its GRANT after TO.
+pub(super) fn maintain_labels(catalog: &Catalog) -> impl Iterator<Item = (Relation, String)> + '_ {
+    maintainers(catalog).into_iter().filter_map(|(relation, entry)| {
+        let name = |oid| catalog.role(oid).map(|role| quote_identifier(&role.name));
+        let mut label = if entry.grantee == PUBLIC_ROLE { "PUBLIC".to_owned() } else { name(entry.grantee)? };
+        if entry.options.contains(Privileges::MAINTAIN) {
+            label += " WITH GRANT OPTION";
+        }
+        if entry.grantor != relation.owner() {
+            label = format!("{label} GRANTED BY {}", name(entry.grantor)?);
+        }
+        Some((relation, label))
+    })
 }

@@ -118,7 +118,7 @@ impl DdlTransaction<'_> {
     pub fn plan_context(&self) -> PlanContext<'_> {
         PlanContext {
             catalog: Arc::clone(&self.catalog),
-            search_path: self.context.search_path,
+            search_path: self.owner_search_path.as_deref().unwrap_or(self.context.search_path),
             eval: Arc::clone(self.context.eval),
             parameter_hints: &[],
             variables: self.variables.map_or(VariableScope::None, VariableScope::Constants),

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
-use alluvium_catalog::{Index, Oid, Relation, Table};
+use alluvium_catalog::{Index, MAINTAIN_OID, Oid, Privilege, Relation, Table};
 use alluvium_syntax::ast::{
     Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum,
 };
@@ -150,11 +150,11 @@ fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options:
     Ok(has_any)
 }
 
-/// Whether the role owns a table or its database.
+/// Whether the role has MAINTAIN on a table, or owns its database.
 fn may_maintain(work: &DdlTransaction<'_>, table: &Table) -> bool {
     let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
-    let may = |owner: Oid| work.catalog.acts_as(work.context.role, owner);
-    may(table.owner) || database_owner.is_some_and(may)
+    work.catalog.has_privilege(work.context.role, table.oid, Privilege::Maintain)
+        || database_owner.is_some_and(|owner| work.catalog.acts_as(work.context.role, owner))
 }
 
 /// Waits for the schema changes that are under way, before any table is locked: they may yet need another of these tables.
@@ -261,7 +261,7 @@ fn reindex_relation(
     kind: ReindexScope,
     concurrently: bool,
 ) -> Result<()> {
-    let found = work.lock_own_relation(name, rebuild_lock(concurrently))?;
+    let found = work.lock_maintained(name, rebuild_lock(concurrently))?;
     match (found.ok_or_else(|| undefined_relation(name))?, kind) {
         (Relation::Table(table), ReindexScope::Table) if table.is_partitioned() => {
             let partitions = work.lock_descendants(table.oid, rebuild_lock(concurrently))?;
@@ -300,11 +300,12 @@ fn notice_primary_key(work: &DdlTransaction<'_>, table: &Table) {
     }
 }
 
-/// The tables of REINDEX SCHEMA, DATABASE or SYSTEM. The role must own the schema or database.
+/// The tables of REINDEX SCHEMA, DATABASE or SYSTEM. The role must own the schema or database, or be in `pg_maintain`.
 fn tables_within(work: &DdlTransaction<'_>, name: Option<&str>, kind: ReindexScope) -> Result<Vec<Arc<Table>>> {
+    let maintains_all = work.catalog.acts_as(work.context.role, MAINTAIN_OID);
     if let (ReindexScope::Schema, Some(name)) = (kind, name) {
         let oid = work.schema(name)?;
-        if let Some(schema) = work.catalog.schema(oid) {
+        if let Some(schema) = work.catalog.schema(oid).filter(|_| !maintains_all) {
             work.require_owner(schema.owner, "schema", name)?;
         }
         return Ok(all_tables(work).into_iter().filter(|table| table.schema == oid).collect());
@@ -314,7 +315,9 @@ fn tables_within(work: &DdlTransaction<'_>, name: Option<&str>, kind: ReindexSco
     else {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database"));
     };
-    work.require_owner(database.owner, "database", &database.name)?;
+    if !maintains_all {
+        work.require_owner(database.owner, "database", &database.name)?;
+    }
     Ok(if kind == ReindexScope::System { Vec::new() } else { all_tables(work) })
 }
 

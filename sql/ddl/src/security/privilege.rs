@@ -139,6 +139,8 @@ pub(crate) struct Change {
     /// Privileges as written, each with its column list; `None` is ALL.
     items: Vec<(Option<String>, Vec<String>)>,
     grantees: Vec<Oid>,
+    /// The role whose grant options are used.
+    granting: Oid,
     grant: bool,
     with_option: bool,
     option_only: bool,
@@ -160,9 +162,12 @@ impl Change {
     fn new(work: &DdlTransaction<'_>, statement: &ast::Grant) -> Result<Self> {
         let role = |role: &RoleSpec| if *role == RoleSpec::Public { Ok(PUBLIC_ROLE) } else { Ok(work.role(role)?.oid) };
         let grantees = statement.grantees.iter().map(role).collect::<Result<Vec<_>>>()?;
-        if let Some(grantor) = &statement.grantor
-            && work.role(grantor)?.oid != work.context.role
-        {
+        let item = |given: &ast::Privilege| (given.name.as_ref().map(|name| name.name.clone()), names(&given.columns));
+        let items: Vec<_> = statement.privileges.iter().map(item).collect();
+        let current = work.context.role;
+        let granting = statement.grantor.as_ref().map_or(Ok(current), |role| work.role(role).map(|role| role.oid))?;
+        // A dump cannot change its role for a label, and names the grantor of MAINTAIN instead.
+        if granting != current && !(items.iter().all(is_maintain) && work.catalog.acts_as(current, granting)) {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
         let grant = !statement.revoke;
@@ -170,16 +175,7 @@ impl Change {
         if with_option && grantees.contains(&PUBLIC_ROLE) {
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
-        let item = |given: &ast::Privilege| (given.name.as_ref().map(|name| name.name.clone()), names(&given.columns));
-        let mut items: Vec<_> = statement.privileges.iter().map(item).collect();
-        // Dumps of PostgreSQL 17 and later list it among the others.
-        let is_maintain = |(word, _): &(Option<String>, Vec<String>)| word.as_deref() == Some("maintain");
-        if grant && items.iter().any(is_maintain) {
-            let message = "MAINTAIN was not granted: only the owner of a table maintains it".to_owned();
-            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
-        }
-        items.retain(|item| !is_maintain(item));
-        Ok(Self { items, grantees, grant, with_option, option_only, cascade: statement.cascade })
+        Ok(Self { items, grantees, granting, grant, with_option, option_only, cascade: statement.cascade })
     }
 
     /// The requested object privileges, and whether they were written as ALL.
@@ -200,11 +196,11 @@ impl Change {
     }
 
     fn privilege(&self, word: Option<&str>, kind: Securable) -> Result<Privileges> {
-        let Some(word) = word else { return Ok(kind.all()) };
+        let Some(word) = word else { return Ok(if self.grant { kind.all() } else { kind.grantable() }) };
         let privilege = Privilege::from_word(word)
             .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{word}\"")))?;
         let wanted = Privileges::of(&[privilege]);
-        if kind.all().contains(wanted) {
+        if kind.grantable().contains(wanted) {
             return Ok(wanted);
         }
         let usage_on_table = kind == Securable::Relation && privilege == Privilege::Usage;
@@ -350,7 +346,7 @@ impl Change {
         let kind = if column.is_some() { Securable::Column } else { subject.kind };
         let mut acl = Acl::of(kind, subject.owner, stored, column);
         let whole = Acl::of(subject.kind, subject.owner, stored, None);
-        let (grantor, options) = select_grantor(catalog, work.context.role, subject.owner, wanted, &[&acl, &whole]);
+        let (grantor, options) = select_grantor(catalog, self.granting, subject.owner, wanted, &[&acl, &whole]);
         let acts_as = &|role, other| catalog.acts_as(role, other);
         if options.is_empty() {
             let any = acl.rights_of(grantor, acts_as).0.union(whole.rights_of(grantor, acts_as).0);
@@ -430,8 +426,19 @@ impl Change {
             }
             _ => return Err(SqlError::internal("default privileges are granted on future objects")),
         };
-        Ok((Self::new(work, statement)?, kind))
+        let mut change = Self::new(work, statement)?;
+        // No dump could carry it, but those of PostgreSQL 17 and later list it among the others.
+        if kind == Securable::Relation && change.grant && change.items.iter().any(is_maintain) {
+            let message = "MAINTAIN was not granted: it cannot be a default privilege".to_owned();
+            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
+            change.items.retain(|item| !is_maintain(item));
+        }
+        Ok((change, kind))
     }
+}
+
+fn is_maintain((word, _): &(Option<String>, Vec<String>)) -> bool {
+    word.as_deref() == Some("maintain")
 }
 
 /// In whose name a role grants or revokes, and which of `wanted` it can: as the owner, if it has the owner's rights, else

@@ -149,11 +149,15 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         ));
     }
     let Some(name) = &statement.table else {
-        let own = work.catalog.tables().filter(|table| work.catalog.acts_as(work.context.role, table.owner));
+        let may_maintain =
+            |oid| work.catalog.has_privilege(work.context.role, oid, alluvium_catalog::Privilege::Maintain);
+        let own = work.catalog.tables().filter(|table| may_maintain(table.oid));
         own.for_each(|table| work.warn_unless_clustered(table));
         return Ok(());
     };
-    let table = work.lock_stored(&qualified(name, work)?, TableLockMode::ShareUpdateExclusive)?;
+    let name = qualified(name, work)?;
+    let table =
+        crate::transaction::stored_relation(work.lock_maintained(&name, TableLockMode::ShareUpdateExclusive)?, &name)?;
     if !work.is_temporary(table.schema) {
         work.require_primary()?;
     }

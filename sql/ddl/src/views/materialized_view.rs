@@ -64,7 +64,7 @@ pub(crate) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Res
     let (concurrently, no_data) = (statement.concurrently, !statement.with_data);
     // Readers of the old rows go on while others are put in their place one by one.
     let mode = if concurrently { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
-    let table = match work.lock_own_relation(&name, mode)? {
+    let table = match work.lock_maintained(&name, mode)? {
         Some(Relation::Table(table)) => table,
         Some(other) => {
             let message = format!("\"{}\" is not a table or materialized view", other.name());
@@ -92,7 +92,11 @@ pub(crate) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Res
     }
     // The owner wrote the query: it must not run with the rights of a superuser that refreshes the view.
     let session = work.context.eval.session.clone();
-    session.as_owner(table.owner, &mut || replace_rows(work, &table, view, no_data, concurrently))?;
+    session.as_owner(table.owner, &mut || {
+        // Inlined functions are bound along it.
+        work.owner_search_path = Some(session.system_information().search_path());
+        replace_rows(work, &table, view, no_data, concurrently)
+    })?;
     Ok(())
 }
 

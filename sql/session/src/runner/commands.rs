@@ -133,7 +133,9 @@ impl Runner {
                     _ if catalog.is_extension_member(relation.oid()) => &[Privilege::Update, Privilege::Truncate],
                     _ => &[Privilege::Update, Privilege::Delete, Privilege::Truncate],
                 };
-                catalog.require_one_of(role, relation.oid(), enough)?;
+                if !catalog.has_privilege(role, relation.oid(), Privilege::Maintain) {
+                    catalog.require_one_of(role, relation.oid(), enough)?;
+                }
                 if !self.context.server.store.is_standby() {
                     transaction.lock_table(self.context.lock_space | u64::from(relation.oid()), mode, wait)?;
                     let descendants = if table.only && relation.oid() == named.oid() {

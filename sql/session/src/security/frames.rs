@@ -40,6 +40,8 @@ pub(crate) enum FrameKind {
     Apply,
     /// The event triggers of one event.
     EventTrigger(RunningEvent),
+    /// Maintenance by a role without the rights of the table's owner. Names do not find the session's temporary objects.
+    Delegated,
     /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
     Restricted {
         /// The role that has defined the expressions.
@@ -61,6 +63,7 @@ struct FrameState {
     /// The position of the innermost restricted frame.
     restriction: Option<usize>,
     is_confined: bool,
+    is_delegated: bool,
     trigger_depth: usize,
     /// The position of the trigger whose transition tables can be named.
     transition: Option<usize>,
@@ -111,6 +114,11 @@ impl Frames {
     /// Whether a running security-restricted operation must leave nothing behind.
     pub fn is_confined(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_confined)
+    }
+
+    /// Whether a [`FrameKind::Delegated`] is running.
+    pub fn is_delegated(&self) -> bool {
+        self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_delegated)
     }
 
     /// The value of `pg_trigger_depth()`.
@@ -208,6 +216,10 @@ impl SessionContext {
         state.is_apply = matches!(kind, FrameKind::Apply);
         let role = match kind {
             FrameKind::Apply => None,
+            FrameKind::Delegated => {
+                state.is_delegated = true;
+                None
+            }
             FrameKind::Routine(definer) => {
                 state.in_definer |= definer.is_some();
                 if definer.is_some() {

@@ -107,6 +107,20 @@ impl SessionContext {
         self.with_restriction(owner, true, run)
     }
 
+    /// As [`SessionContext::restricted`], for the maintenance of a table. A caller without the owner's rights must not choose the
+    /// objects that names in the owner's routines mean, so its search path and its temporary objects do not count.
+    pub(crate) fn maintain_as(&self, owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        if self.catalog()?.acts_as(self.role(), owner) {
+            return self.restricted(owner, run);
+        }
+        let _frame = self.enter(FrameKind::Delegated);
+        self.restricted(owner, || {
+            self.set_setting("search_path", Some("pg_catalog"), Scope::Local)?;
+            self.settings_changed();
+            run()
+        })
+    }
+
     /// As [`SessionContext::restricted`]. Unless `is_confined`, it may make temporary tables and defer triggers.
     pub(crate) fn with_restriction<T>(
         &self,
@@ -166,7 +180,9 @@ impl SessionContext {
         // Once the session has temporary objects, their schema comes first, or where `pg_temp` stands.
         let implied = self.temporary.is_used() && !written.iter().any(|name| name == "pg_temp");
         let implied = implied.then(|| temporary.to_owned());
-        implied.into_iter().chain(written.iter().map(named).filter(is_usable)).collect()
+        let is_delegated = self.frames.is_delegated();
+        let path = implied.into_iter().chain(written.iter().map(named).filter(is_usable));
+        path.filter(|name| !is_delegated || name != temporary).collect()
     }
 }
 

@@ -106,6 +106,9 @@ impl Parser<'_> {
             (Some(Kw::Security), _) if self.at_label_for("alluvium_membership") => {
                 Statement::Ddl(Box::new(self.membership_label()?))
             }
+            (Some(Kw::Security), _) if self.at_label_for("alluvium_maintain") => {
+                Statement::Ddl(Box::new(self.maintain_label()?))
+            }
             (Some(Kw::Security), _)
                 if [Kw::Publication, Kw::Subscription].into_iter().any(|kind| self.at_offset(4, [Kw::On, kind])) =>
             {

@@ -7,8 +7,12 @@ use alluvium_types::{Datum, Row};
 use crate::stored::{Definition, Deparser};
 use crate::system::SystemContext;
 use crate::system::listings::schema;
+use crate::system::privileges::maintain_labels;
 use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
-use crate::{Catalog, Oid, PublishedActions, Table};
+use crate::{Catalog, Oid, PublishedActions, Table, class};
+
+/// The provider of the labels that stand for grants of MAINTAIN.
+const MAINTAIN: &str = "alluvium_maintain";
 
 system_views! { "pg_catalog"
     6104 pg_publication = pg_publication {
@@ -168,6 +172,9 @@ fn pg_seclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for OptionLabel { class, oid, provider, value, .. } in option_labels(context.catalog) {
         row!(rows, objoid: oid, classoid: class.0, objsubid: 0_i32, provider: provider, label: value);
     }
+    for (relation, label) in maintain_labels(context.catalog) {
+        row!(rows, objoid: relation.oid(), classoid: class::RELATION, objsubid: 0_i32, provider: MAINTAIN, label: label);
+    }
     Ok(())
 }
 
@@ -176,6 +183,12 @@ fn pg_seclabels(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             objoid: oid, classoid: class.0, objsubid: 0_i32, objtype: class.1, objnamespace: Datum::Null,
             objname: quote_identifier(name), provider: provider, label: value);
+    }
+    for (relation, label) in maintain_labels(context.catalog) {
+        row!(rows,
+            objoid: relation.oid(), classoid: class::RELATION, objsubid: 0_i32, objtype: relation.kind_name(),
+            objnamespace: relation.schema(), objname: context.catalog.relation_name(relation.oid(), &context.search_path()),
+            provider: MAINTAIN, label: label);
     }
     Ok(())
 }

@@ -48,6 +48,20 @@ impl Parser<'_> {
             .map(Ddl::GrantRole)
     }
 
+    /// `SECURITY LABEL FOR alluvium_maintain ON { TABLE | [MATERIALIZED] VIEW } name IS 'role …'`: a dump's spelling of GRANT MAINTAIN.
+    pub(crate) fn maintain_label(&mut self) -> Result<Ddl> {
+        self.skip(4);
+        self.expect(Kw::On)?;
+        if !self.eat([Kw::Materialized, Kw::View]) && !self.eat(Kw::View) {
+            self.expect(Kw::Table)?;
+        }
+        let target = GrantTarget::Objects(ObjectKind::Table, vec![self.object_address(ObjectKind::Table)?]);
+        let grant = self.grant_in_label("GRANT MAINTAIN ON placeholder TO", |parser| {
+            parser.grant_head().and_then(|head| parser.grant_privileges(head, |parser| parser.grant_target()))
+        })?;
+        Ok(Ddl::Grant(Grant { target, ..grant }))
+    }
+
     /// `IS 'words'`, where `head` and the words are one statement.
     fn grant_in_label<T>(&mut self, head: &str, production: fn(&mut Parser<'_>) -> Result<T>) -> Result<T> {
         self.expect(Kw::Is)?;
