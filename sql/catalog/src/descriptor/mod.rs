@@ -345,6 +345,9 @@ pub struct Index {
     /// Of an EXCLUDE constraint: the symbol of a built-in operator for each column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub exclusion: Vec<String>,
+    /// Of a key WITHOUT OVERLAPS: an exclusion constraint with `&&` for the last column, which must not be empty, and `=` for the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub without_overlaps: bool,
     /// Its expressions and condition, bound when they are first needed.
     #[serde(skip)]
     pub program: super::Derived,

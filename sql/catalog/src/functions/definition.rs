@@ -159,7 +159,9 @@ impl Deparser<'_> {
                 let text = format!("PRIMARY KEY ({})", column_list(table, columns.iter().copied()));
                 text + &included(table, include)
             }
-            Constraint::Unique(_, index) if index.is_exclusion() => self.exclusion_definition(index, pretty)?,
+            Constraint::Unique(_, index) if index.is_exclusion() && !index.without_overlaps => {
+                self.exclusion_definition(index, pretty)?
+            }
             Constraint::Unique(table, index) => {
                 let kind = match (index.primary, index.nulls_not_distinct) {
                     (true, _) => "PRIMARY KEY",
@@ -167,7 +169,16 @@ impl Deparser<'_> {
                     (false, false) => "UNIQUE",
                 };
                 let columns = column_list(table, index.columns.iter().map(|column| column.column));
-                format!("{kind} ({columns}){}{}", included(table, &index.include), index.deferral.sql())
+                // `pg_dump` takes the storage parameters of an exclusion constraint from this text alone.
+                let (period, options) = match index.without_overlaps {
+                    true => (" WITHOUT OVERLAPS", storage_parameters(&index.options)),
+                    false => ("", String::new()),
+                };
+                format!(
+                    "{kind} ({columns}{period}){}{options}{}",
+                    included(table, &index.include),
+                    index.deferral.sql()
+                )
             }
             Constraint::Trigger(deferral) => format!("TRIGGER{}", deferral.sql()),
             Constraint::ForeignKey(table, key) => self.foreign_key_definition(table, key),

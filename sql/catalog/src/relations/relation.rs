@@ -63,7 +63,9 @@ impl TableIndex {
 
     /// UNIQUE, which a primary key is.
     pub fn unique(&self) -> bool {
-        self.index.as_ref().is_none_or(|index| index.unique || index.deferral.is_deferrable() && !index.is_exclusion())
+        self.index.as_ref().is_none_or(|index| {
+            index.unique || index.without_overlaps || index.deferral.is_deferrable() && !index.is_exclusion()
+        })
     }
 
     /// Whether it is the index of a primary key.

@@ -109,7 +109,11 @@ impl Table {
         if let Some(key) = self.primary_key.as_ref().filter(|key| is_chosen(key.oid, true)) {
             return Some((key.oid, key.columns.clone()));
         }
-        let index = self.indexes.iter().find(|index| index.unique && is_chosen(index.oid, index.primary))?;
+        let mut keys = self
+            .indexes
+            .iter()
+            .filter(|index| index.unique || index.without_overlaps && !index.deferral.is_deferrable());
+        let index = keys.find(|index| is_chosen(index.oid, index.primary))?;
         Some((index.oid, index.columns.iter().map(|key| key.column).collect()))
     }
 }

@@ -448,7 +448,8 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows,
                 oid: oid, conname: index.name(), connamespace: table.schema,
                 conexclop: exclusion_operators(&index),
-                contype: if index.is_primary() { "p" } else if index.is_exclusion() { "x" } else { "u" },
+                // `pg_dump` would write a key WITHOUT OVERLAPS of the type `p` or `u` as a plain one.
+                contype: if index.is_exclusion() { "x" } else if index.is_primary() { "p" } else { "u" },
                 condeferrable: index.deferral().is_deferrable(),
                 condeferred: index.deferral() == Deferral::Deferred, convalidated: true, conrelid: table.oid,
                 conindid: index.oid(), confupdtype: " ", confdeltype: " ", confmatchtype: " ", conislocal: true,

@@ -41,6 +41,7 @@ pub(crate) struct NewKey {
     pub include: Vec<String>,
     pub deferral: Deferral,
     pub nulls_not_distinct: bool,
+    pub without_overlaps: bool,
     /// The storage parameters of its index.
     pub options: Vec<String>,
 }
@@ -59,15 +60,13 @@ impl NewConstraint {
         let deferral = deferral(&constraint.attributes);
         let kind = match &constraint.kind {
             ast::ConstraintKind::Key(key) => {
-                if key.without_overlaps {
-                    return Err(SqlError::unsupported("a key WITHOUT OVERLAPS"));
-                }
-                let options =
-                    options::checked(OptionTarget::Index(IndexMethod::BTree), options::written(&key.index.options))?;
+                let without_overlaps = key.without_overlaps;
+                let method = if without_overlaps { IndexMethod::Gist } else { IndexMethod::BTree };
+                let options = options::checked(OptionTarget::Index(method), options::written(&key.index.options))?;
                 require_default_tablespace(key.index.tablespace.as_ref())?;
                 let columns = column.map_or_else(|| names(&key.columns), |column| vec![column.to_owned()]);
                 let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
-                let new = NewKey { columns, include, deferral, nulls_not_distinct, options };
+                let new = NewKey { columns, include, deferral, nulls_not_distinct, without_overlaps, options };
                 if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
             }
             ast::ConstraintKind::Check(condition) if is_private => {
@@ -189,8 +188,16 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
-                let (name, options) = (self.index_name(table, constraint.name, &[], "pkey")?, key.options);
+                let name = self.index_name(table, constraint.name, &[], "pkey")?;
                 columns.iter().for_each(|column| table.columns[*column].not_null = true);
+                if key.without_overlaps {
+                    return self.attach_temporal_key(
+                        table,
+                        Index { name, primary: true, include, ..Index::default() },
+                        key,
+                    );
+                }
+                let options = key.options;
                 // Rows are stored only by a key that always holds, and that no new version of a collator changes.
                 if deferral.is_deferrable() || columns.iter().any(|at| self.is_nondeterministic(&table.columns[*at])) {
                     let (index, unique) = (self.constraint_index(table, name, &columns)?, !deferral.is_deferrable());
@@ -202,7 +209,11 @@ impl DdlTransaction<'_> {
             }
             ConstraintKind::Unique(key) => {
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
-                let name = self.index_name(table, constraint.name, &[key.columns, key.include].concat(), "key")?;
+                let name =
+                    self.index_name(table, constraint.name, &[&key.columns[..], &key.include].concat(), "key")?;
+                if key.without_overlaps {
+                    return self.attach_temporal_key(table, Index { name, include, ..Index::default() }, key);
+                }
                 let NewKey { deferral, nulls_not_distinct, options, .. } = key;
                 let index = self.constraint_index(table, name, &columns)?;
                 let unique = !deferral.is_deferrable();

@@ -1,12 +1,13 @@
-//! EXCLUDE constraints, from syntax to the descriptor of their index.
+//! EXCLUDE constraints and keys WITHOUT OVERLAPS, from syntax to the descriptor of their index.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
-use alluvium_syntax::ast::{Exclusion, OperatorName};
+use alluvium_syntax::ast::{Exclusion, Expr, Ident, IndexElement, OperatorName};
 use alluvium_types::functions::Overloads;
 
+use super::constraint::NewKey;
 use crate::indexes::index::column_names;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::DdlTransaction;
@@ -56,6 +57,53 @@ impl DdlTransaction<'_> {
         self.finish_index(table, written.predicate.as_ref(), &mut index)?;
         let names = column_names(table, &index);
         index.name = self.index_name(table, name, &names, "excl")?;
+        self.push_exclusion_index(table, index)
+    }
+
+    /// Adds the index of a key WITHOUT OVERLAPS, with a new tree. `named` has its name, its kind and its included columns.
+    pub(crate) fn attach_temporal_key(&mut self, table: &mut Table, named: Index, key: NewKey) -> Result<()> {
+        let NewKey { columns, deferral, nulls_not_distinct, options, .. } = key;
+        let [_, .., period] = &columns[..] else {
+            let message = "constraint using WITHOUT OVERLAPS needs at least two columns";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        };
+        let of = table.columns[crate::tables::alter_table::position(table, period)?].data_type;
+        if of.array || of.base.range_subtype().is_none() && !of.base.is_custom_range() {
+            let message = format!("column \"{period}\" in WITHOUT OVERLAPS is not a range or multirange type");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        if nulls_not_distinct {
+            return Err(SqlError::unsupported("NULLS NOT DISTINCT in a key WITHOUT OVERLAPS"));
+        }
+        let (method, without_overlaps) = (IndexMethod::Gist, true);
+        let mut index = Index {
+            table: table.oid,
+            constraint: true,
+            valid: true,
+            method,
+            options,
+            deferral,
+            without_overlaps,
+            ..named
+        };
+        for name in &columns {
+            let element = IndexElement {
+                expr: Expr::column(Ident::new(name)),
+                collation: None,
+                class: None,
+                class_options: Vec::new(),
+                descending: None,
+                nulls_first: None,
+            };
+            self.add_index_column(table, &element, &mut index)?;
+            index.exclusion.push(if name == period { "&&" } else { "=" }.to_owned());
+        }
+        self.check_exclusion_operators(table, &index)?;
+        self.finish_index(table, None, &mut index)?;
+        self.push_exclusion_index(table, index)
+    }
+
+    fn push_exclusion_index(&mut self, table: &mut Table, mut index: Index) -> Result<()> {
         (index.oid, index.constraint_oid) = (self.allocate_oid_in(table.oid)?, self.allocate_oid_in(table.oid)?);
         index.tree = self.create_tree_in(table.oid)?.0.0;
         table.indexes.push(Arc::new(index));

@@ -104,7 +104,12 @@ fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
         .indexes
         .iter()
         .find(|index| index.is_key() && same(&mut index.columns.iter().map(|column| column.column)));
-    unique.map(|index| index.oid).ok_or_else(|| no_key(parent))
+    let is_temporal =
+        |index: &Arc<Index>| index.without_overlaps && same(&mut index.columns.iter().map(|key| key.column));
+    unique.map(|index| index.oid).ok_or_else(|| match parent.indexes.iter().any(is_temporal) {
+        true => invalid("foreign key must use PERIOD when referencing a primary key using WITHOUT OVERLAPS"),
+        false => no_key(parent),
+    })
 }
 
 fn no_key(parent: &Table) -> SqlError {
@@ -182,6 +187,9 @@ impl DdlTransaction<'_> {
         let columns = positions(table, &new.columns)?;
         let parent_columns = if new.parent_columns.is_empty() {
             let deferrable = parent.indexes.iter().find(|index| index.primary);
+            if deferrable.is_some_and(|key| key.without_overlaps) {
+                return Err(invalid("foreign key uses PERIOD on the referenced table but not the referencing table"));
+            }
             let deferrable = deferrable.map(|key| key.columns.iter().map(|column| column.column).collect());
             parent.primary_key.as_ref().map(|key| key.columns.clone()).or(deferrable).ok_or_else(|| {
                 let message = format!("there is no primary key for referenced table \"{}\"", parent.name);

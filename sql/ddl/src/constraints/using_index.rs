@@ -61,6 +61,7 @@ pub(crate) fn add(
         let name = |at: &usize| old.columns[*at].name.clone();
         let columns = index.columns.iter().map(|column| name(&column.column)).collect();
         let key = NewKey {
+            without_overlaps: false,
             columns,
             include: index.include.iter().map(name).collect(),
             deferral,

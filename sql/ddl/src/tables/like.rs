@@ -151,7 +151,7 @@ impl DdlTransaction<'_> {
         let names = crate::indexes::index::column_names(source, index);
         let suffix = if index.primary {
             "pkey"
-        } else if index.is_exclusion() {
+        } else if index.is_exclusion() && !index.without_overlaps {
             "excl"
         } else if index.constraint {
             "key"

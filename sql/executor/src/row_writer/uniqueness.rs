@@ -21,6 +21,7 @@ impl Context {
         for position in access.deferrable() {
             let index = &access.indexes()[*position];
             if index.index().is_exclusion() {
+                index.require_period(access.table(), row)?;
                 self.note_excluded(index, old, Some(row))?;
                 continue;
             }

@@ -114,7 +114,19 @@ impl DdlTransaction<'_> {
         if let Some(key) = &table.primary_key {
             require_whole_key(table, "PRIMARY KEY", &key.columns)?;
         }
-        if table.indexes.iter().any(|index| index.is_exclusion()) {
+        for index in table.indexes.iter().filter(|index| index.without_overlaps) {
+            let (period, equal) = index.columns.split_last().expect("a key has columns");
+            let mut parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
+            if parts.any(|part| part.source == KeySource::Column(period.column)) {
+                let name = &table.columns[period.column].name;
+                let message =
+                    format!("cannot match partition key to index on column \"{name}\" using non-equal operator \"&&\"");
+                return error(SqlState::FEATURE_NOT_SUPPORTED, message);
+            }
+            let columns: Vec<usize> = equal.iter().map(|key| key.column).collect();
+            require_whole_key(table, if index.primary { "PRIMARY KEY" } else { "UNIQUE" }, &columns)?;
+        }
+        if table.indexes.iter().any(|index| index.is_exclusion() && !index.without_overlaps) {
             return error(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "exclusion constraints are not supported on partitioned tables",

@@ -55,6 +55,7 @@ fn shape(index: &TableIndex) -> Result<String> {
             method,
             nulls,
             index.unique(),
+            index.is_exclusion(),
             index.deferral(),
             definition.is_none_or(|index| index.is_complete())
         )

@@ -204,10 +204,13 @@ impl ConflictAction {
         Ok(false)
     }
 
-    /// The arbiters among the exclusion constraints of a partition. Its parent has none that could be named.
+    /// The arbiters among the exclusion constraints of a partition.
     fn exclusions_in(&self, member: &Member, cx: &Context) -> Result<Vec<Exclusion>> {
-        let indexes = member.table().indexes.iter().filter(|index| index.is_exclusion() && self.index.is_none());
-        indexes.map(|index| Exclusion::new(member.table(), index, cx.eval())).collect()
+        let is_named =
+            |at: usize| self.index.is_none_or(|whole| member.unique_key(whole) == Some(UniqueKey::Index(at)));
+        let indexes =
+            member.table().indexes.iter().enumerate().filter(|(at, index)| index.is_exclusion() && is_named(*at));
+        indexes.map(|(_, index)| Exclusion::new(member.table(), index, cx.eval())).collect()
     }
 
     /// The arbiters among the unique keys of a partition.
@@ -218,6 +221,10 @@ impl ConflictAction {
             }
             return Ok(member.writer.access().unique_keys().collect());
         };
+        // The named constraint is a key WITHOUT OVERLAPS.
+        if self.arbiters.is_empty() {
+            return Ok(Vec::new());
+        }
         member.unique_key(index).map(|key| vec![key]).ok_or_else(|| {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
             SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)

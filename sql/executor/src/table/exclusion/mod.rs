@@ -32,6 +32,18 @@ impl IndexAccess {
         Ok(self.values(eval, row)?.filter(|values| !values.iter().any(Datum::is_null)))
     }
 
+    /// 23514 if the index is that of a key WITHOUT OVERLAPS, and a row's period is empty: it would conflict with no row.
+    pub(crate) fn require_period(&self, table: &Table, row: &[Datum]) -> Result<()> {
+        let period = self.index().columns.last().filter(|_| self.index().without_overlaps);
+        match period.map(|key| (&row[key.column], &table.columns[key.column].name)) {
+            Some((Datum::Range(ranges), name)) if ranges.extent().is_none() => Err(SqlError::new(
+                SqlState::CHECK_VIOLATION,
+                format!("empty WITHOUT OVERLAPS value found in column \"{name}\" in relation \"{}\"", table.name),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Some of the values as a key: those whose operators pass a test.
     fn key_of(&self, values: &[Datum], test: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
         let mut key = Vec::new();
@@ -118,6 +130,7 @@ impl Exclusion {
         for decoder in &self.decoders {
             row[decoder.column] = decoder.read(&reader, context.statement)?;
         }
+        self.index.require_period(context.table, &row)?;
         self.index.excluded_values(context.eval, &row)
     }
 

@@ -463,7 +463,9 @@ fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[(ColumnId, Scalar
     namespace.items.iter().any(|item| match &item.columns {
         ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
             let is_grouped = |column: usize| keys.iter().any(|(key, _)| *key == scan.first + column);
-            let mut indexes = scan.table.indexes.iter().filter(|index| index.primary && index.is_key());
+            let mut indexes = scan.table.indexes.iter().filter(|index| {
+                index.primary && (index.is_key() || index.without_overlaps && !index.deferral.is_deferrable())
+            });
             scan.table.primary_key.as_ref().is_some_and(|key| key.columns.iter().copied().all(is_grouped))
                 || indexes.any(|index| index.columns.iter().all(|key| is_grouped(key.column)))
         }
