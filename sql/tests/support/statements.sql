@@ -168,6 +168,9 @@ SELECT * FROM JSON_TABLE('[{"a": 1}]', '$[*]' COLUMNS (n FOR ORDINALITY, a int))
 = NORMALIZE, IS NORMALIZED
 SELECT NORMALIZE(name, NFKC), name IS NORMALIZED FROM item;
 
+= Infinite intervals
+SELECT now() + interval 'infinity';
+
 = EXTRACT, AT TIME ZONE, INTERVAL
 SELECT extract(year FROM now()), now() AT TIME ZONE 'UTC', interval '1 day 2 hours';
 
@@ -263,6 +266,9 @@ COPY (SELECT id, name FROM item) TO STDOUT WITH (FORMAT csv, HEADER);
 COPY item TO STDOUT WITH (FORMAT binary);
 COPY sale FROM STDIN;
 
+= COPY FROM with ON_ERROR, REJECT_LIMIT, LOG_VERBOSITY and DEFAULT
+COPY sale FROM STDIN (ON_ERROR ignore, REJECT_LIMIT 10, LOG_VERBOSITY verbose, DEFAULT 'D');
+
 = COPY TO a file on the server
 COPY item TO '/dev/null';
 
@@ -271,6 +277,9 @@ COPY item FROM '/tmp/item';
 
 = Writing through views
 UPDATE priced SET name = 'a' WHERE id = 1;
+
+= MERGE into views
+MERGE INTO priced USING sale ON id = item_id WHEN NOT MATCHED BY SOURCE AND id = 0 THEN DELETE;
 
 = Views WITH CHECK OPTION
 CREATE VIEW dear AS SELECT id, name, price FROM item WHERE price > 10 WITH CHECK OPTION;
@@ -370,6 +379,16 @@ CREATE TABLE t6 (a int REFERENCES item DEFERRABLE INITIALLY DEFERRED);
 = EXCLUDE constraints
 CREATE EXTENSION btree_gist;
 CREATE TABLE t7 (a int, b int4range, EXCLUDE USING gist (a WITH =, b WITH &&));
+
+= Keys WITHOUT OVERLAPS
+CREATE TABLE periods (a int, b int4range, PRIMARY KEY (a, b WITHOUT OVERLAPS));
+
+= Foreign keys with PERIOD
+CREATE TABLE subperiods (a int, b int4range, FOREIGN KEY (a, PERIOD b) REFERENCES periods);
+
+= Named NOT NULL constraints
+CREATE TABLE named (a int CONSTRAINT required NOT NULL);
+ALTER TABLE named DROP CONSTRAINT required;
 
 = Deferrable constraints
 CREATE TABLE t6b (a int UNIQUE DEFERRABLE);
@@ -557,6 +576,16 @@ CREATE ROLE writer LOGIN PASSWORD 'secret';
 ALTER ROLE writer NOLOGIN;
 GRANT writer TO clerk;
 DROP ROLE writer;
+
+= Memberships WITH INHERIT, SET and ADMIN
+CREATE ROLE keeper;
+GRANT keeper TO clerk WITH INHERIT FALSE, SET TRUE, ADMIN TRUE;
+REVOKE SET OPTION FOR keeper FROM clerk;
+DROP ROLE keeper;
+
+= The privilege MAINTAIN, and pg_maintain
+GRANT MAINTAIN ON item TO clerk;
+GRANT pg_maintain TO clerk;
 
 = GRANT, REVOKE on tables, columns, sequences, schemas and databases
 GRANT SELECT, INSERT ON item TO clerk WITH GRANT OPTION;
