@@ -230,3 +230,22 @@ fn locks_are_as_strong_as_in_postgres_and_go_with_their_savepoint() {
         assert_eq!(meet(first, second, "commit"), (waits, wanted.to_owned()), "{first} meets {second}");
     }
 }
+
+#[test]
+fn references_to_a_period_and_its_removal_wait_for_each_other() {
+    let tables = "create extension btree_gist;
+        create table p (id int, during int4range, note text, primary key (id, during without overlaps));
+        create table c (id int, during int4range, foreign key (id, period during) references p);
+        insert into p values (1, '[1,5)'), (1, '[5,9)')";
+    let (insert, delete) = ("insert into c values (1, '[2,8)')", "delete from p where during = '[5,9)'");
+    for (first, second, end, wanted) in [
+        (insert, delete, "commit", "ERROR:  23503: update or delete"),
+        (insert, delete, "rollback", "DELETE 1"),
+        (delete, insert, "commit", "ERROR:  23503: insert or update"),
+        (delete, insert, "rollback", "INSERT 0 1"),
+        ("update p set note = 'n'", insert, "commit", "INSERT 0 1"),
+    ] {
+        let (_, found) = meet_after(tables, first, second, end);
+        assert!(found.starts_with(wanted), "{first} meets {second}: {found}");
+    }
+}

@@ -553,6 +553,9 @@ pub struct ForeignKey {
     pub parent_columns: Vec<usize>,
     /// The primary key's or unique index' OID that makes the referenced columns a key.
     pub parent_index: Oid,
+    /// PERIOD: the last column is a range, which the referenced rows that agree in the other columns must cover together.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_period: bool,
     /// MATCH FULL: some columns may be NULL only if all are.
     pub match_full: bool,
     pub on_delete: ForeignKeyAction,

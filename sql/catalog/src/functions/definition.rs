@@ -220,8 +220,18 @@ impl Deparser<'_> {
     fn foreign_key_definition(&self, table: &Table, key: &ForeignKey) -> String {
         let parent = self.catalog.table(key.parent);
         let name = self.catalog.relation_name(key.parent, self.search_path).unwrap_or_default();
-        let columns = column_list(table, key.columns.iter().copied());
-        let referenced = parent.map_or(String::new(), |parent| column_list(parent, key.parent_columns.iter().copied()));
+        let list = |table: &Table, columns: &[usize]| match columns.split_last().filter(|_| key.has_period) {
+            Some((period, equal)) => {
+                format!(
+                    "{}, PERIOD {}",
+                    column_list(table, equal.iter().copied()),
+                    quote_identifier(&table.columns[*period].name)
+                )
+            }
+            None => column_list(table, columns.iter().copied()),
+        };
+        let columns = list(table, &key.columns);
+        let referenced = parent.map_or(String::new(), |parent| list(parent, &key.parent_columns));
         let mut text = format!("FOREIGN KEY ({columns}) REFERENCES {name}({referenced})");
         if key.match_full {
             text.push_str(" MATCH FULL");

@@ -23,6 +23,8 @@ pub(crate) struct NewForeignKey {
     parent: ast::QualifiedName,
     /// Empty: the primary key.
     parent_columns: Vec<String>,
+    /// Whether the last of the columns follows PERIOD, on this side and on the referenced one.
+    periods: (bool, bool),
     match_full: bool,
     on_delete: ForeignKeyAction,
     set_columns: Vec<String>,
@@ -33,13 +35,19 @@ pub(crate) struct NewForeignKey {
 impl NewForeignKey {
     /// From a table constraint, or, with `column`, from a column's REFERENCES.
     pub fn new(key: &ast::ForeignKey, column: Option<&str>, deferral: Deferral) -> Result<Self> {
-        if key.columns.period.is_some() || key.parent_columns.period.is_some() {
-            return Err(SqlError::unsupported("a foreign key with PERIOD"));
+        let all = |side: &ast::KeyColumns| [names(&side.names), names(side.period.as_slice())].concat();
+        let actions = [("UPDATE", key.on_update), ("DELETE", key.on_delete)];
+        if let Some((event, _)) = actions.iter().find(|(_, action)| *action != ReferentialAction::NoAction)
+            && key.columns.period.is_some()
+        {
+            let message = format!("unsupported ON {event} action for foreign key constraint using PERIOD");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         Ok(Self {
-            columns: column.map_or_else(|| names(&key.columns.names), |column| vec![column.to_owned()]),
+            columns: column.map_or_else(|| all(&key.columns), |column| vec![column.to_owned()]),
             parent: key.parent.clone(),
-            parent_columns: names(&key.parent_columns.names),
+            parent_columns: all(&key.parent_columns),
+            periods: (key.columns.period.is_some(), key.parent_columns.period.is_some()),
             match_full: key.match_full,
             on_delete: action(key.on_delete),
             set_columns: names(&key.set_columns),
@@ -109,6 +117,20 @@ fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
     unique.map(|index| index.oid).ok_or_else(|| match parent.indexes.iter().any(is_temporal) {
         true => invalid("foreign key must use PERIOD when referencing a primary key using WITHOUT OVERLAPS"),
         false => no_key(parent),
+    })
+}
+
+/// The index of the key WITHOUT OVERLAPS that has these columns, with the last one as its period.
+fn temporal_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
+    let has_columns = |index: &&Arc<Index>| {
+        let own: Vec<usize> = index.columns.iter().map(|key| key.column).collect();
+        own.len() == columns.len() && own.last() == columns.last() && own.iter().all(|at| columns.contains(at))
+    };
+    let mut keys = parent.indexes.iter().filter(|index| index.without_overlaps).filter(has_columns).peekable();
+    let kind = if keys.peek().ok_or_else(|| no_key(parent))?.primary { "primary key" } else { "unique constraint" };
+    keys.find(|index| !index.deferral.is_deferrable()).map(|index| index.oid).ok_or_else(|| {
+        let message = format!("cannot use a deferrable {kind} for referenced table \"{}\"", parent.name);
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
     })
 }
 
@@ -185,11 +207,10 @@ impl DdlTransaction<'_> {
             self.require_same_persistence(table, &parent)?;
         }
         let columns = positions(table, &new.columns)?;
+        let (has_period, mut is_parent_temporal) = new.periods;
         let parent_columns = if new.parent_columns.is_empty() {
             let deferrable = parent.indexes.iter().find(|index| index.primary);
-            if deferrable.is_some_and(|key| key.without_overlaps) {
-                return Err(invalid("foreign key uses PERIOD on the referenced table but not the referencing table"));
-            }
+            is_parent_temporal = deferrable.is_some_and(|key| key.without_overlaps);
             let deferrable = deferrable.map(|key| key.columns.iter().map(|column| column.column).collect());
             parent.primary_key.as_ref().map(|key| key.columns.clone()).or(deferrable).ok_or_else(|| {
                 let message = format!("there is no primary key for referenced table \"{}\"", parent.name);
@@ -198,6 +219,11 @@ impl DdlTransaction<'_> {
         } else {
             positions(&parent, &new.parent_columns)?
         };
+        if has_period != is_parent_temporal {
+            let (with, without) =
+                if has_period { ("referencing", "referenced") } else { ("referenced", "referencing") };
+            return Err(invalid(format!("foreign key uses PERIOD on the {with} table but not the {without} table")));
+        }
         let may_refer = |column: &usize| {
             self.catalog.has_column_privilege(self.context.role, parent.oid, *column, Privilege::References)
         };
@@ -218,7 +244,8 @@ impl DdlTransaction<'_> {
                 set_columns.push(at);
             }
         }
-        let parent_index = key_index(&parent, &parent_columns)?;
+        let parent_index =
+            if has_period { temporal_index(&parent, &parent_columns)? } else { key_index(&parent, &parent_columns)? };
         if parent.is_partitioned() {
             self.lock_descendants(parent.oid, TableLockMode::ShareRowExclusive)?;
             if !self.catalog.is_index_complete(&parent, parent_index) {
@@ -241,6 +268,7 @@ impl DdlTransaction<'_> {
             parent: parent.oid,
             parent_columns,
             parent_index,
+            has_period,
             match_full: new.match_full,
             on_delete: new.on_delete,
             set_columns,
@@ -292,6 +320,14 @@ impl DdlTransaction<'_> {
             let wanted = access.wanted(row, eval)?;
             if wanted == Wanted::Nothing || matches!(&wanted, Wanted::Key(key) if !seen.insert(key)) {
                 return Ok(());
+            }
+            if constraint.has_period
+                && wanted != Wanted::Mixed
+                && let Some(values) = access.referenced_values(row, eval)
+            {
+                let context = self.run_context(&statement, parent);
+                let reference = access.period_reference(&values, |_| Ok(self.catalog.clone()), &context)?;
+                return if reference.is_covered_at(&context)? { Ok(()) } else { Err(access.missing(row, false, eval)) };
             }
             if references.is_empty() {
                 batch = window.advance(store).unwrap_or(1);

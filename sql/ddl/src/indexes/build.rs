@@ -60,7 +60,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    fn run_context<'a>(&'a self, statement: &'a Statement, table: &'a Table) -> RunContext<'a> {
+    pub(crate) fn run_context<'a>(&'a self, statement: &'a Statement, table: &'a Table) -> RunContext<'a> {
         RunContext {
             statement,
             table,

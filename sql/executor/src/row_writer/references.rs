@@ -24,7 +24,7 @@ use bytes::Bytes;
 use super::cascade_order::{KeyChange, in_cascade_order};
 use crate::read_ahead::{RowLoader, Window};
 use crate::spill::{RowBuffer, RowCursor, RowPosition};
-use crate::table::{ForeignKeyAccess, KeyPlace, TableAccess, Wanted};
+use crate::table::{ForeignKeyAccess, KeyPlace, RunContext, TableAccess, Wanted};
 use crate::{AfterTriggers, Context, ExecContext};
 
 /// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
@@ -364,12 +364,31 @@ impl Context {
             return Ok(true);
         }
         reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
-        let Some(path) = self.place(reference, key, row)?.find(self)? else { return Ok(false) };
+        let path = match reference.constraint().has_period {
+            true => self.finds_period(reference, row)?.then(|| reference.path()),
+            false => self.place(reference, key, row)?.find(self)?,
+        };
+        let Some(path) = path else { return Ok(false) };
         // A volatile function may delete the key before the next row refers to it.
         if !self.calls_volatile_routine && found.len() < MAX_REMEMBERED {
             found.insert(key.clone(), path);
         }
         Ok(true)
+    }
+
+    #[cold]
+    fn finds_period(&self, reference: &ForeignKeyAccess, row: &[Datum]) -> Result<bool> {
+        let Some(values) = reference.referenced_values(row, self.eval()) else { return Ok(false) };
+        let context = RunContext {
+            statement: self.statement(),
+            table: reference.parent(),
+            work_mem_bytes: self.exec().work_mem_bytes,
+            spill_space: self.spill_space(),
+            eval: self.eval(),
+            on_entry: &|| self.poll(),
+        };
+        let open = |table| self.lock_and_read_catalog(table, TableLockMode::RowShare);
+        reference.period_reference(&values, open, &context)?.is_covered(&context)
     }
 
     /// The place of the key that a row refers to. Partitions on the way to it are locked.

@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
-use alluvium_catalog::{Catalog, ForeignKeyAction, collation};
-use alluvium_executor::table::{ForeignKeyAccess, KeyPlace};
+use alluvium_catalog::{Catalog, ForeignKeyAction, Oid, collation};
+use alluvium_executor::table::{ForeignKeyAccess, KeyPlace, RunContext};
 use alluvium_executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
 use alluvium_types::cast::cast;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::range::Ranges;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, Datum, Row};
 
@@ -81,11 +82,49 @@ impl Runner {
         eval: &Arc<EvalContext>,
         triggers: &mut Option<Box<AfterTriggers>>,
     ) -> Result<Option<DeletedKeys>> {
-        let constraint = key.constraint.constraint();
-        let Some((old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(None) };
+        let Some((mut old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(None) };
+        if key.constraint.constraint().has_period {
+            for period in self.lacking_periods(key, eval)? {
+                *old.last_mut().expect("a key has columns") = period;
+                self.act_on_referring(key, action, (old.clone(), types.clone()), true, eval, triggers)?;
+            }
+            return Ok(None);
+        }
         if action == ForeignKeyAction::NoAction && self.is_there_again(key)? {
             return Ok(None);
         }
+        self.act_on_referring(key, action, (old, types), newest, eval, triggers)
+    }
+
+    /// The periods that no referencing row may overlap, of a removed key. For a missing one, its own unless it is covered now.
+    fn lacking_periods(&self, key: &TakenKey, eval: &EvalContext) -> Result<Vec<Datum>> {
+        let (statement, (work_mem_bytes, spill_space)) = (self.transaction.begin_query()?, self.context.work_space());
+        let (table, on_entry) = (key.constraint.parent(), &|| Ok(()));
+        let context =
+            RunContext { statement: &statement, table, eval, work_mem_bytes, spill_space: &spill_space, on_entry };
+        let reference = key.constraint.period_reference(&key.old, |table| self.open_referenced(table), &context)?;
+        let lacking = if key.missing {
+            let is_covered = reference.is_covered(&context)?;
+            key.old.last().filter(|_| !is_covered).cloned().into_iter().collect()
+        } else {
+            let Ranges { subtype, spans } = reference.newest_gaps(&context)?;
+            spans.into_iter().map(|span| Datum::Range(Ranges::new(subtype, vec![span]).into())).collect()
+        };
+        statement.finish();
+        Ok(lacking)
+    }
+
+    /// Runs the statement of an action on the rows that have these values, of these types, in the referencing columns.
+    fn act_on_referring(
+        &self,
+        key: &TakenKey,
+        action: ForeignKeyAction,
+        (old, types): (Vec<Datum>, Vec<DataType>),
+        newest: bool,
+        eval: &Arc<EvalContext>,
+        triggers: &mut Option<Box<AfterTriggers>>,
+    ) -> Result<Option<DeletedKeys>> {
+        let constraint = key.constraint.constraint();
         // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
         let catalog = self.context.catalog()?;
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
@@ -94,7 +133,7 @@ impl Runner {
         let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
         let names: Vec<String> =
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
-        let text = statement(&table, &names, &key.constraint, action, key.new.is_some(), &catalog);
+        let text = statement(&table, &names, key, action, &catalog);
         let missing = key.missing.then(|| old.clone());
         let (mut values, mut types) = (old, types);
         if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
@@ -143,16 +182,19 @@ impl Runner {
         Ok(taken)
     }
 
+    /// Locks a referenced table or partition, and returns the catalog to read it by.
+    fn open_referenced(&self, table: Oid) -> Result<Arc<Catalog>> {
+        self.transaction.lock_table(
+            self.context.lock_space | u64::from(table),
+            TableLockMode::RowShare,
+            WaitPolicy::Block,
+        )?;
+        self.context.catalog()
+    }
+
     /// The place of a key with these bytes.
     fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8]) -> Result<KeyPlace<'a>> {
-        let open = |table| {
-            self.transaction.lock_table(
-                self.context.lock_space | u64::from(table),
-                TableLockMode::RowShare,
-                WaitPolicy::Block,
-            )?;
-            self.context.catalog()
-        };
+        let open = |table| self.open_referenced(table);
         key.constraint.place(bytes, || Some(key.old.clone()), open, &self.context.eval_context())
     }
 
@@ -210,20 +252,21 @@ fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> St
 }
 
 /// The statement of an action: `$1` … are the old key, then comes the new one.
-fn statement(
-    table: &str,
-    names: &[String],
-    access: &ForeignKeyAccess,
-    action: ForeignKeyAction,
-    update: bool,
-    catalog: &Catalog,
-) -> String {
+fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAction, catalog: &Catalog) -> String {
+    let (access, update) = (&*key.constraint, key.new.is_some());
     let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
         names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
     };
     let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
     let filter = list(" AND ", &|at, name| {
-        format!("{name}{} OPERATOR(pg_catalog.=) ${}{}", casts[at], at + 1, collate_clause(access, at, catalog))
+        let is_gap = access.constraint().has_period && at + 1 == names.len() && !key.missing;
+        let operator = if is_gap { "&&" } else { "=" };
+        format!(
+            "{name}{} OPERATOR(pg_catalog.{operator}) ${}{}",
+            casts[at],
+            at + 1,
+            collate_clause(access, at, catalog)
+        )
     });
     let width = names.len();
     match action {

@@ -18,6 +18,7 @@ use alluvium_catalog::{Index, Table};
 use alluvium_storage::key::KeyReader;
 use alluvium_types::codec::{decode_key, encode_key};
 use alluvium_types::functions::{EvalContext, FunctionRef, Overloads};
+use alluvium_types::range::Span;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -101,6 +102,7 @@ impl IndexAccess {
 type Found = (Bytes, Row);
 
 /// An exclusion constraint, ready to be checked.
+#[derive(Debug)]
 pub struct Exclusion {
     index: IndexAccess,
     operators: Vec<FunctionRef>,
@@ -183,6 +185,20 @@ impl Exclusion {
             && !fetch(key, &mut meter)?
         {}
         Ok(())
+    }
+
+    /// For a key WITHOUT OVERLAPS: the periods of the rows that conflict with some values.
+    pub(super) fn overlapping(&self, context: &RunContext<'_>, values: &[Datum]) -> Result<Vec<Span>> {
+        let mut spans = Vec::new();
+        self.search(context, values, context.eval, &mut |_, found| {
+            if let Some(Datum::Range(period)) = found.last()
+                && self.conflict(values, &found, context.eval)?
+            {
+                spans.extend_from_slice(&period.spans);
+            }
+            Ok(false)
+        })?;
+        Ok(spans)
     }
 
     /// The entries of an index by value that have these values.

@@ -7,6 +7,8 @@
 //!
 //! With the key lock held, the newest version of the key decides. Under REPEATABLE READ the snapshot must have the key, too.
 
+mod period;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -24,9 +26,11 @@ use alluvium_types::{BaseType, DataType, Datum, Row, text};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+pub use period::PeriodReference;
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
+use super::exclusion::Exclusion;
 use super::index::{Entry, IndexAccess};
 use super::version_of;
 use super::write_context::WriteContext;
@@ -42,6 +46,8 @@ pub struct ForeignKeyAccess {
     child: Arc<Table>,
     parent: TableAccess,
     key: UniqueKey,
+    /// With PERIOD: the referenced key, which is WITHOUT OVERLAPS.
+    period: Option<Exclusion>,
     /// The partition of `parent` whose rows are written, and the positions of the referenced columns in it.
     partition: Option<(Arc<Table>, Vec<usize>)>,
     /// The same constraint to each partition that has been searched.
@@ -86,7 +92,10 @@ impl ForeignKeyAccess {
                 return Err(SqlError::internal(message));
             }
         };
+        let period =
+            position.filter(|_| constraint.has_period).map(|at| Exclusion::new(parent, &parent.indexes[at], eval));
         Ok(Self {
+            period: period.transpose()?,
             constraint: constraint.clone(),
             child: Arc::clone(child),
             parent: access,
@@ -163,6 +172,9 @@ impl ForeignKeyAccess {
 
     /// The referenced key of these values of the referenced columns; `None` when one is NULL.
     pub fn key_of_values(&self, values: &[Datum]) -> Result<Option<Vec<u8>>> {
+        if let Some(key) = &self.period {
+            return self.period_key(key, values);
+        }
         if self.key == UniqueKey::Primary {
             let value = |column: usize| {
                 let at = self.constraint.parent_columns.iter().position(|own| *own == column);
@@ -180,12 +192,10 @@ impl ForeignKeyAccess {
 
     /// The referenced key of a row of the referenced table; `None` when a column of it is NULL.
     pub fn key_of_parent(&self, row: &[Datum]) -> Result<Option<Vec<u8>>> {
-        match &self.partition {
-            Some((_, columns)) => {
-                self.key_of_values(&columns.iter().map(|column| row[*column].clone()).collect::<Row>())
-            }
-            None => self.key_of_row(row),
+        if self.partition.is_none() && self.period.is_none() {
+            return self.key_of_row(row);
         }
+        self.key_of_values(&self.referenced_columns().iter().map(|column| row[*column].clone()).collect::<Row>())
     }
 
     fn key_of_row(&self, row: &[Datum]) -> Result<Option<Vec<u8>>> {
@@ -200,6 +210,7 @@ impl ForeignKeyAccess {
     /// Adds the referenced key of these values to a batch, unless its table is partitioned.
     pub(crate) fn add_key(&self, values: &[Datum], keys: &mut KeyBatch) {
         if !self.parent().is_partitioned()
+            && self.period.is_none()
             && let Ok(Some(key)) = self.key_of_values(values)
         {
             keys.push(self.parent.unique_tree(self.key), &key);
@@ -217,8 +228,9 @@ impl ForeignKeyAccess {
             .iter()
             .filter(|index| index.is_plain() && index.is_ordered() && index.index().is_complete());
         let all = indexes.map(|index| (Some(index), index.columns())).chain([(None, child.key_columns())]);
+        let equal = &self.constraint.columns[..self.constraint.columns.len() - usize::from(self.period.is_some())];
         let leading = all.map(|(index, columns)| {
-            let count = columns.iter().take_while(|key| self.constraint.columns.contains(&key.column)).count();
+            let count = columns.iter().take_while(|key| equal.contains(&key.column)).count();
             (index, &columns[..count])
         });
         leading
@@ -275,6 +287,7 @@ impl ForeignKeyAccess {
 
     /// Takes the key lock until the transaction ends. False only with [`WaitPolicy::Skip`].
     pub fn lock(&self, context: WriteContext<'_>, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<bool> {
+        let key = if self.period.is_some() { &key[..period::LOCK_NAME_BYTES] } else { key };
         let mut name = Vec::with_capacity(key.len() + KEY_LOCK.len());
         name.extend_from_slice(key);
         name.extend_from_slice(KEY_LOCK);
@@ -283,7 +296,7 @@ impl ForeignKeyAccess {
     }
 
     /// The place of a key. If the referenced table is partitioned, `values` gives the key's values, and `open` locks a partition and
-    /// returns the catalog to read it by.
+    /// returns the catalog to read it by. A key with a period has no place.
     pub fn place<'a>(
         &self,
         key: &'a [u8],
@@ -291,10 +304,24 @@ impl ForeignKeyAccess {
         open: impl Fn(Oid) -> Result<Arc<Catalog>>,
         eval: &EvalContext,
     ) -> Result<KeyPlace<'a>> {
+        if self.period.is_some() {
+            return Ok(KeyPlace::default());
+        }
         if !self.parent().is_partitioned() {
             return Ok(self.own_place(Some(Cow::Borrowed(key))));
         }
         let Some(values) = values() else { return Ok(KeyPlace::default()) };
+        let Some(part) = self.storing_part(&values, open, eval)? else { return Ok(KeyPlace::default()) };
+        Ok(part.own_place(part.key_of_values(&values)?.map(Cow::Owned)))
+    }
+
+    /// The same constraint to the partition that these values of the referenced columns belong to.
+    fn storing_part(
+        &self,
+        values: &[Datum],
+        open: impl Fn(Oid) -> Result<Arc<Catalog>>,
+        eval: &EvalContext,
+    ) -> Result<Option<Arc<Self>>> {
         let (root, lost) = (self.parent(), || SqlError::internal("a partition lacks a referenced key"));
         let (mut oid, mut above) = (root.oid, None);
         loop {
@@ -302,12 +329,11 @@ impl ForeignKeyAccess {
             // A partition may have been detached while its lock was awaited.
             let Some(table) = catalog.table(oid).filter(|table| above.is_none() || table.partition_of() == above)
             else {
-                return Ok(KeyPlace::default());
+                return Ok(None);
             };
             let (Some(definition), Some(partitions)) = (&table.inheritance.key, catalog.partitions(oid)) else {
                 let known = self.parts.lock().get(&oid).filter(|part| Arc::ptr_eq(part.parent(), table)).cloned();
-                let part = known.map_or_else(|| self.part(table, &catalog, eval), Ok)?;
-                return Ok(part.own_place(part.key_of_values(&values)?.map(Cow::Owned)));
+                return known.map_or_else(|| self.part(table, &catalog, eval), Ok).map(Some);
             };
             // A unique key contains the partition key of every level.
             let columns = self.columns_in(table)?;
@@ -315,15 +341,20 @@ impl ForeignKeyAccess {
                 columns.iter().position(|column| *source == KeySource::Column(*column)).map(|at| values[at].clone())
             };
             let key: Option<Row> = definition.parts.iter().map(|part| value(&part.source)).collect();
-            let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(KeyPlace::default()) };
+            let Some(partition) = partitions.route(&key.ok_or_else(lost)?)? else { return Ok(None) };
             (oid, above) = (partition, Some(oid));
         }
+    }
+
+    /// The path that a search of the referenced key counts for.
+    pub(crate) fn path(&self) -> AccessPath {
+        self.parent.unique_path(self.key)
     }
 
     /// The place of a key in a referenced table that is not partitioned.
     fn own_place<'a>(&self, key: Option<Cow<'a, [u8]>>) -> KeyPlace<'a> {
         let entry = key.map(|key| (self.parent.unique_tree(self.key), key));
-        KeyPlace { entry, path: self.parent.unique_path(self.key), is_primary: self.key == UniqueKey::Primary }
+        KeyPlace { entry, path: self.path(), is_primary: self.key == UniqueKey::Primary }
     }
 
     /// The same constraint to a partition of the referenced table.
@@ -345,7 +376,7 @@ impl ForeignKeyAccess {
     #[cold]
     pub(crate) fn check_concurrent_move(&self, statement: &Statement, key: &[u8]) -> Result<()> {
         let is_leaf = self.parent().is_partition() && !self.parent().is_partitioned();
-        if !is_leaf || !statement.options().isolation.is_by_statement() {
+        if !is_leaf || self.period.is_some() || !statement.options().isolation.is_by_statement() {
             return Ok(());
         }
         let Some(entry) = statement.get(self.parent.unique_tree(self.key), key)? else { return Ok(()) };
@@ -412,6 +443,10 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
     format!("Key ({})=({})", names.join(", "), format_row_values(typed, eval, None))
 }
 
+fn concurrent_update() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
+}
+
 impl KeyPlace<'_> {
     /// Adds the key to a batch.
     pub fn add_to(&self, keys: &mut KeyBatch) {
@@ -457,8 +492,7 @@ impl KeyPlace<'_> {
         if let Some((tree, key)) = &self.entry
             && transaction.snapshot_has(*tree, key)? == Some(true)
         {
-            let message = "could not serialize access due to concurrent update";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+            return Err(concurrent_update());
         }
         Ok(())
     }
