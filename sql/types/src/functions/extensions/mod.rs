@@ -7,6 +7,7 @@ pub mod cron;
 pub mod cube;
 mod definition;
 mod earthdistance;
+mod fuzzystrmatch;
 mod hstore;
 mod ltree;
 pub mod moddatetime;
@@ -38,6 +39,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &citext::EXTENSION,
     &cube::EXTENSION,
     &earthdistance::EXTENSION,
+    &fuzzystrmatch::EXTENSION,
     &hstore::EXTENSION,
     &ltree::EXTENSION,
     &moddatetime::EXTENSION,
