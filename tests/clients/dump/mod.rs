@@ -130,3 +130,35 @@ fn every_call(address: SocketAddr, directory: &Path) {
     let all = run("pg_dumpall", address, &[]);
     assert!(all.contains("CREATE DATABASE origin") && all.contains("COPY app.customer"), "{all}");
 }
+
+#[test]
+fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
+    const SCHEMA: &str = "
+        CREATE ROLE admins; CREATE ROLE bob; CREATE ROLE carol; CREATE ROLE zed;
+        GRANT zed TO bob WITH SET FALSE; GRANT admins TO carol WITH INHERIT FALSE, ADMIN TRUE; GRANT admins TO zed;
+        CREATE EXTENSION btree_gist;
+        CREATE TABLE p (id int GENERATED ALWAYS AS IDENTITY, during int4range, span interval DEFAULT 'infinity',
+            PRIMARY KEY (id, during WITHOUT OVERLAPS)) PARTITION BY LIST (id);
+        CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p1 (during) VALUES ('[1,9)');
+        CREATE TABLE c (id int, during int4range, FOREIGN KEY (id, PERIOD during) REFERENCES p); INSERT INTO c VALUES (1, '[2,3)');
+        GRANT ALL ON c TO zed; GRANT MAINTAIN ON c TO carol WITH GRANT OPTION; SET ROLE carol; GRANT MAINTAIN ON c TO bob";
+    const MEANING: &str = "
+        SELECT roleid::regrole::text, member::regrole::text, admin_option, inherit_option, set_option
+            FROM alluvium_memberships ORDER BY 1, 2;
+        SELECT grantee::regrole::text, grantor::regrole, is_grantable FROM alluvium_maintainers ORDER BY 1;
+        SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid IN ('p1'::regclass, 'c'::regclass) ORDER BY 1;
+        INSERT INTO p1 (during) VALUES ('[1,2)') RETURNING id, span";
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let [source, target] = ["source", "target"].map(|name| Program::start(&temporary.path().join(name)));
+    psql_text(source.address, &["-q"], SCHEMA);
+    let dumped = run("pg_dumpall", source.address, &[]).replace("CREATE ROLE postgres;", "");
+    assert!(!dumped.contains("GRANT zed TO bob"), "a restricted membership is never granted in full: {dumped}");
+    psql_text(target.address, &["-q"], &dumped);
+    let meaning = psql_text(target.address, &["-qAt"], MEANING);
+    assert_same("the restored server", &meaning, &psql_text(source.address, &["-qAt"], MEANING));
+    for line in ["zed|bob|f|t|f", "bob|carol|f", "PRIMARY KEY (id, during WITHOUT OVERLAPS)", "2|infinity"] {
+        assert!(meaning.contains(line), "{line} is not in {meaning}");
+    }
+    source.stop();
+    target.stop();
+}
