@@ -65,21 +65,21 @@ impl Deref for SealedPage {
 }
 
 impl PageCache {
-    /// Shows `visit` those of some pages that are in memory, each with its position, and returns whether all are. This is for
+    /// Shows `visit` those of some pages that are in memory, each with its tag, and returns whether all are. This is for
     /// read-ahead: it counts no read. `at` is not above the sealed boundary, and `visit` must not wait.
     #[inline]
-    pub(crate) fn glance(
+    pub(crate) fn glance<T>(
         &self,
-        pages: impl Iterator<Item = PageNo>,
+        pages: impl Iterator<Item = (PageNo, T)>,
         at: Lsn,
-        mut visit: impl FnMut(usize, &Page),
+        mut visit: impl FnMut(T, &Page),
     ) -> bool {
         debug_assert!(at <= self.positions.sealed());
         let (guard, mut has_all) = (reclamation::pin(), true);
-        for (position, page) in pages.enumerate() {
+        for (page, tag) in pages {
             match self.find(page, at, &guard) {
                 // SAFETY: it holds `at`, so it is sealed; the reference ends before the guard does.
-                Some(frame) => visit(position, unsafe { self.pool.page(frame) }),
+                Some(frame) => visit(tag, unsafe { self.pool.page(frame) }),
                 None => has_all = false,
             }
         }

@@ -119,6 +119,7 @@ impl Cells<'_> {
         if ranges.is_empty() {
             return Ok(());
         }
+        self.cache.parts.reserve(ranges.len());
         let mut parts = statement.scan_ranges(self.index.tree, &Arc::new(ranges))?;
         while parts.advance()? {
             supervision::poll()?;

@@ -4,7 +4,7 @@ use std::hash::BuildHasher;
 use std::ops::Range;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
+use hashbrown::hash_table::{Entry, HashTable};
 
 /// Stored keys of rows, one after another in one buffer.
 #[derive(Debug, Default)]
@@ -24,14 +24,21 @@ fn range(ends: &[usize], at: usize) -> Range<usize> {
 impl KeySet {
     /// Adds a key, and returns whether it is new.
     pub fn insert(&mut self, key: &[u8]) -> bool {
-        if self.contains(key) {
-            return false;
-        }
         let Self { bytes, ends, table, hasher } = self;
+        let stored = |at: &usize| &bytes[range(ends, *at)];
+        let entry = table.entry(hasher.hash_one(key), |at| stored(at) == key, |at| hasher.hash_one(stored(at)));
+        let Entry::Vacant(vacant) = entry else { return false };
+        vacant.insert(ends.len());
         bytes.extend_from_slice(key);
         ends.push(bytes.len());
-        table.insert_unique(hasher.hash_one(key), ends.len() - 1, |at| hasher.hash_one(&bytes[range(ends, *at)]));
         true
+    }
+
+    /// Makes room for so many further keys.
+    pub(super) fn reserve(&mut self, count: usize) {
+        let Self { bytes, ends, table, hasher } = self;
+        table.reserve(count, |at| hasher.hash_one(&bytes[range(ends, *at)]));
+        ends.reserve(count);
     }
 
     /// Whether it has a key.

@@ -9,6 +9,8 @@ use crate::math::Estimate;
 const DEVIATIONS: f32 = 1.9;
 /// A key up to this length is copied together with the bytes after it, because a copy of a fixed length needs no call.
 const SHORT_KEY_BYTES: usize = 16;
+/// The most candidates for which room is made before they are found.
+const MAX_EXPECTED: usize = 1 << 14;
 
 /// The least score that a row is likely to have.
 pub(super) fn least_score(estimate: &Estimate) -> f32 {
@@ -65,6 +67,14 @@ impl Pool {
         self.filter.as_ref().is_none_or(|filter| filter.contains(key))
     }
 
+    /// Makes room for about so many postings, if they will all become candidates.
+    pub(super) fn expect(&mut self, postings: usize) {
+        if self.bound == f32::INFINITY && self.filter.is_none() {
+            self.candidates.reserve(postings.min(MAX_EXPECTED));
+            self.keys.reserve(postings.min(MAX_EXPECTED) * SHORT_KEY_BYTES);
+        }
+    }
+
     /// Adds a row that has no code. Its score is infinite.
     pub(super) fn add_loose(&mut self, key: &[u8], score: f32) {
         self.add(key, 0..key.len(), (score, score), Origin::NO_CELL);
@@ -95,7 +105,8 @@ impl Pool {
     pub(super) fn take(&mut self, count: usize) -> Vec<Vec<u8>> {
         self.candidates.retain(|candidate| candidate.least <= self.bound);
         let worst_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score).then(b.start.cmp(&a.start));
-        let mut taken = Vec::new();
+        let mut taken = Vec::with_capacity(count.min(self.candidates.len()));
+        self.returned.reserve(taken.capacity());
         while taken.is_empty() && !self.candidates.is_empty() {
             let rest = self.candidates.len().saturating_sub(count);
             self.candidates.select_nth_unstable_by(rest, worst_first);

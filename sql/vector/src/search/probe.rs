@@ -214,6 +214,7 @@ impl Prober {
         }
         new.sort_unstable();
         self.figures.cells += new.len() as u64;
+        self.pool.expect(new.len() * self.index.sizes.most_postings);
         let mut ranges = RangeBatch::default();
         new.iter().for_each(|(leaf, _)| cells.cache.push_parts(*leaf, FIRST_BLOCK, &mut ranges));
         let mut blocks = statement.scan_ranges(self.index.tree, &Arc::new(ranges))?;

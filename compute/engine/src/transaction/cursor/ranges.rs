@@ -20,8 +20,11 @@ use bytes::Bytes;
 use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
 use crate::transaction::read::existing;
 
-/// The leaves whose entries are prefetched together.
-const LEAVES_AHEAD: usize = 8;
+/// The leaves that are prefetched together: first their headers, and one group later their entries. All headers fall into the same few
+/// sets of the CPU's caches, so many more would evict each other.
+const GROUP_LEAVES: usize = 4;
+/// An inner page is prefetched whole for so many ranges.
+const MANY_RANGES: usize = 16;
 /// The bytes that are prefetched of a page, and of each value. The reader of a single key may need no more.
 const HEAD_BYTES: usize = 128;
 
@@ -29,6 +32,8 @@ const HEAD_BYTES: usize = 128;
 struct Visit {
     page: PageNo,
     ranges: Range<usize>,
+    /// The slots of the first of those ranges, once a leaf has been searched for it.
+    slots: Option<Range<usize>>,
 }
 
 /// The queue of one level. It holds at most a batch and the children of one page.
@@ -49,8 +54,8 @@ pub(in crate::transaction) struct RangesCursor {
     is_started: bool,
     /// The levels below the root, from the leaves up.
     levels: Vec<Level>,
-    /// The number of queued leaves whose entries have been prefetched.
-    prefetched: usize,
+    /// The numbers of queued leaves whose headers, and whose entries, have been prefetched.
+    prefetched: [usize; 2],
     leaf: Option<SealedPage>,
     /// The ranges of the leaf after the current one.
     later_ranges: Range<usize>,
@@ -74,7 +79,7 @@ impl RangesCursor {
             is_started: ranges.is_empty(),
             ranges,
             levels: Vec::new(),
-            prefetched: 0,
+            prefetched: [0; 2],
             leaf: None,
             later_ranges: 0..0,
             later_slots: 0..0,
@@ -113,13 +118,13 @@ impl RangesCursor {
         }
         let (batch, is_empty) = (self.cache.batch_pages(), visits.is_empty());
         while is_empty && self.levels[level].visits.len() < batch && self.fill(level + 1)? {
-            let Visit { page, ranges } = self.pop(level + 1);
+            let Visit { page, ranges, .. } = self.pop(level + 1);
             let parent = self.read(page, Some(level + 1))?;
             queue_children(&parent, &self.ranges, ranges, &mut self.levels[level].visits);
         }
         let Level { visits, loaded } = &mut self.levels[level];
         let pages = || visits.iter().take(batch).map(|visit| visit.page);
-        if !self.cache.glance(pages(), self.at, |_, page| prefetch(&page.bytes()[..HEAD_BYTES])) {
+        if !self.cache.glance(pages().map(|page| (page, ())), self.at, |(), _| {}) {
             self.reader.load(&pages().collect::<Vec<_>>())?;
         }
         *loaded = visits.len().min(batch);
@@ -135,33 +140,50 @@ impl RangesCursor {
     fn next_leaf(&mut self) -> Result<bool, CacheError> {
         self.leaf = None;
         while self.fill(0)? {
-            if self.prefetched == 0 {
-                self.prefetched = self.levels[0].loaded.min(LEAVES_AHEAD);
-                self.peek_leaves(self.prefetched, |leaf, slots| {
-                    let (count, bytes) =
-                        if self.ranges.only_firsts { (1, usize::MAX) } else { (usize::MAX, HEAD_BYTES) };
-                    for (value, _) in slots.take(count).map(|slot| leaf.raw_value(slot)) {
-                        prefetch(&value[..value.len().min(bytes)]);
-                    }
-                });
+            if self.prefetched[1] <= GROUP_LEAVES {
+                self.prefetch_leaves();
             }
-            self.prefetched -= 1;
-            let Visit { page, ranges } = self.pop(0);
+            self.prefetched = self.prefetched.map(|count| count - 1);
+            let Visit { page, ranges, slots } = self.pop(0);
             self.later_ranges = ranges.start.max(self.first_open)..ranges.end;
-            if !self.later_ranges.is_empty() {
-                self.leaf = Some(self.read(page, Some(0))?);
-                return Ok(true);
+            if self.later_ranges.is_empty() {
+                continue;
             }
+            self.leaf = Some(self.read(page, Some(0))?);
+            if let Some(slots) = slots.filter(|_| self.later_ranges == ranges) {
+                (self.later_slots, self.later_ranges.start) = (slots, ranges.start + 1);
+            }
+            return Ok(true);
         }
         Ok(false)
     }
 
-    /// Visits the slots of each range in the next leaves, as far as they are in memory.
-    fn peek_leaves(&self, count: usize, mut visit: impl FnMut(&Page, Range<usize>)) {
-        let Some(Level { visits, .. }) = self.levels.first() else { return };
-        self.cache.glance(visits.iter().take(count).map(|visit| visit.page), self.at, |at, page| {
-            for range in visits[at].ranges.clone().filter(|_| page.is_leaf()).map(|range| self.ranges.get(range)) {
-                visit(page, slots_of(page, range));
+    /// Prefetches the headers of three groups of leaves and the entries of two, as far as that has not been done.
+    fn prefetch_leaves(&mut self) {
+        let Self { cache, at, ranges, levels, prefetched, .. } = self;
+        let visits = &mut levels[0].visits;
+        let ends = [3, 2].map(|groups| visits.len().min(groups * GROUP_LEAVES));
+        let [headers, entries] = std::mem::replace(prefetched, ends);
+        let pages = visits.range(headers..ends[0]).map(|visit| (visit.page, ()));
+        cache.glance(pages, *at, |(), page| prefetch(&page.bytes()[..HEAD_BYTES]));
+        let (count, bytes) = if ranges.only_firsts { (1, usize::MAX) } else { (usize::MAX, HEAD_BYTES) };
+        cache.glance(visits.range_mut(entries..ends[1]).map(|visit| (visit.page, visit)), *at, |visit, page| {
+            for slots in visit.ranges.clone().filter(|_| page.is_leaf()).map(|range| slots_of(page, ranges.get(range)))
+            {
+                visit.slots.get_or_insert(slots.clone());
+                for (value, _) in slots.take(count).map(|slot| page.raw_value(slot)) {
+                    prefetch(&value[..value.len().min(bytes)]);
+                }
+            }
+        });
+    }
+
+    /// Visits the first leaves of the queue, as far as they are in memory.
+    fn peek_leaves(&self, count: usize, mut each: impl FnMut(&Visit, &Page)) {
+        let visits = self.levels.first().into_iter().flat_map(|leaves| &leaves.visits).take(count);
+        self.cache.glance(visits.map(|visit| (visit.page, visit)), self.at, |visit, page| {
+            if page.is_leaf() {
+                each(visit, page);
             }
         });
     }
@@ -179,7 +201,9 @@ impl RangesCursor {
         };
         add(leaf, self.later_slots.clone());
         self.later_ranges.clone().for_each(|range| add(leaf, slots_of(leaf, self.ranges.get(range))));
-        self.peek_leaves(self.levels.first().map_or(0, |leaves| leaves.loaded), add);
+        self.peek_leaves(self.levels.first().map_or(0, |leaves| leaves.loaded), |visit, leaf| {
+            visit.ranges.clone().for_each(|range| add(leaf, slots_of(leaf, self.ranges.get(range))));
+        });
         keys.sort_unstable();
         self.cache.load_paths(&[(self.tree, keys.iter().map(Vec::as_slice).collect())], self.at, Depth::Values)
     }
@@ -194,7 +218,7 @@ impl RangesCursor {
         match (self.later_slots.is_empty(), self.later_ranges.clone().next()) {
             (false, _) => first(leaf, self.later_slots.clone()),
             (true, Some(range)) => first(leaf, slots_of(leaf, self.ranges.get(range))),
-            (true, None) => self.peek_leaves(1, first),
+            (true, None) => self.peek_leaves(1, |visit, leaf| first(leaf, visit.slots.clone().unwrap_or_default())),
         }
     }
 
@@ -214,7 +238,7 @@ impl RangesCursor {
         self.later_slots.start += 1;
         leaf.read_key(self.slot, &mut self.key);
         if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
-            if !self.cache.glance(std::iter::once(reference.first), self.at, |_, _| {}) {
+            if !self.cache.glance(std::iter::once((reference.first, ())), self.at, |(), _| {}) {
                 self.load_values(leaf)?;
             }
             btree::read_overflow(&self.reader, self.tree, reference, self.assembled.insert(Vec::new()))?;
@@ -230,13 +254,16 @@ impl RangesCursor {
 
 /// Queues the children of an inner page that some ranges need.
 fn queue_children(parent: &Page, ranges: &RangeBatch, positions: Range<usize>, visits: &mut VecDeque<Visit>) {
+    if positions.len() >= MANY_RANGES {
+        prefetch(parent.bytes());
+    }
     for at in positions {
         let (first, last) = ranges.get(at);
         let from = parent.child_slot(first);
         for page in (from..=last.map_or(from, |last| parent.child_slot(last))).map(|slot| parent.child(slot)) {
             match visits.back_mut() {
                 Some(visit) if visit.page == page && visit.ranges.end == at => visit.ranges.end += 1,
-                _ => visits.push_back(Visit { page, ranges: at..at + 1 }),
+                _ => visits.push_back(Visit { page, ranges: at..at + 1, slots: None }),
             }
         }
     }

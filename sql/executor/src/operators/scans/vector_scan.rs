@@ -192,17 +192,24 @@ impl VectorScan {
     fn next_round(&mut self, mut search: Box<Search>, cx: &Context) -> Result<Source> {
         let waits = cx.exec().store.page_reads().waits();
         let round = || search.next_round(cx.statement(), cx.sort_bound.get().distance);
-        let Some(mut keys) = cx.tally.in_index(self.code.prefix.path, round)? else {
+        let Some(keys) = cx.tally.in_index(self.code.prefix.path, round)? else {
             let figures = search.figures();
             (self.probed.cells, self.probed.postings) = (figures.cells, figures.postings);
             (self.probed.pending, self.probed.exact_searches) = (figures.pending, figures.table_scans);
             return Ok(Source::Ended);
         };
         self.window.renew(waits);
-        keys.sort_unstable();
-        self.begin_round(keys.iter().collect(), cx)?;
+        self.begin_round(ascending(&keys), cx)?;
         Ok(Source::Cells(search))
     }
+}
+
+/// Sorts keys. Their first bytes compare as one number, which decides for most.
+fn ascending(keys: &[Vec<u8>]) -> RangeBatch {
+    let head = |key: &[u8]| (0..size_of::<u64>()).fold(0, |head, at| head << 8 | u64::from(*key.get(at).unwrap_or(&0)));
+    let mut sorted: Vec<(u64, &[u8])> = keys.iter().map(|key| (head(key), &key[..])).collect();
+    sorted.sort_unstable();
+    sorted.into_iter().map(|(_, key)| key).collect()
 }
 
 impl Operator for VectorScan {
