@@ -52,7 +52,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if args[0].is_null() {
             return Ok(Datum::Null);
         }
-        let from = searched(&args[0])?;
+        let from = searched_for(&args[0], &args[1])?;
         let lower = one_dimension(from)?;
         let position = |(index, item)| same(item, &args[1]).then(|| Datum::Int4(lower + index as i32));
         let found = from.elements.iter().enumerate().map_polled(position).filter_map(Result::transpose);
@@ -237,7 +237,7 @@ fn position(args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() {
         return Ok(Datum::Null);
     }
-    let from = searched(&args[0])?;
+    let from = searched_for(&args[0], &args[1])?;
     let lower = one_dimension(from)?;
     let start = match args.get(2) {
         None => lower,
@@ -348,4 +348,10 @@ fn slice(args: &[Datum]) -> Result<Datum> {
 fn searched(value: &Datum) -> Result<&Array> {
     let found = array(value)?;
     if found.elements.is_empty() { Ok(found) } else { found.require_equality().map(|()| found) }
+}
+
+/// As [`searched`], for the position of `wanted`. NULL is known to be absent without an equality, which CHECK constraints rely on.
+fn searched_for<'a>(value: &'a Datum, wanted: &Datum) -> Result<&'a Array> {
+    let found = array(value)?;
+    if wanted.is_null() && !found.elements.iter().any(Datum::is_null) { Ok(found) } else { searched(value) }
 }
