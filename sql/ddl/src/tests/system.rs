@@ -66,6 +66,7 @@ fn fits(value: &Datum, data_type: DataType) -> bool {
         Datum::Int8(_) => data_type.base == Int8,
         Datum::Float4(_) => data_type.base == Float4,
         Datum::Float8(_) => data_type.base == Float8,
+        Datum::Numeric(_) => data_type.base == Numeric,
         Datum::Text(_) => matches!(data_type.base, Text | Name | Varchar | InternalChar | PgNodeTree),
         Datum::Oid(_) => matches!(data_type.base, Oid | Regproc | Xid | Regtype),
         Datum::Timestamptz(_) => data_type.base == Timestamptz,
