@@ -240,10 +240,10 @@ impl Recursion<'_, '_> {
                 return Err(invalid("cannot remove constraint from only the partitioned table when partitions exist")
                     .with_hint(NO_ONLY));
             }
-            ColumnAction::SetNotNull(false) => {
-                if self.table.is_partition() && inherits_not_null(self.work, &self.table, name) {
-                    return Err(invalid(format!("column \"{name}\" is marked NOT NULL in parent table")));
-                }
+            ColumnAction::SetNotNull(false)
+                if self.table.is_partition() && inherits_not_null(self.work, &self.table, name) =>
+            {
+                return Err(invalid(format!("column \"{name}\" is marked NOT NULL in parent table")));
             }
             ColumnAction::DropExpression { .. } if self.skips_children() => {
                 return error(
