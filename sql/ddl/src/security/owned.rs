@@ -25,6 +25,8 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
     if !work.catalog.acts_as(work.context.role, to.oid) {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to reassign objects"));
     }
+    // A function or a view would run with the new owner's rights.
+    work.require_new_owner(to.oid, 0)?;
     for role in from {
         if role == alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID || is_predefined(role) {
             let name = work.catalog.role(role).map_or(String::new(), |role| role.name.clone());

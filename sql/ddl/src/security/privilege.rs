@@ -167,7 +167,8 @@ impl Change {
         let current = work.context.role;
         let granting = statement.grantor.as_ref().map_or(Ok(current), |role| work.role(role).map(|role| role.oid))?;
         // A dump cannot change its role for a label, and names the grantor of MAINTAIN instead.
-        if granting != current && !(items.iter().all(is_maintain) && work.catalog.acts_as(current, granting)) {
+        let may_name = || work.catalog.acts_as(current, granting) && work.catalog.can_set_role(current, granting);
+        if granting != current && !(items.iter().all(is_maintain) && may_name()) {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
         let grant = !statement.revoke;
