@@ -83,13 +83,18 @@ fn pg_shseclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// The grants of MAINTAIN.
+/// The grants of MAINTAIN. Each follows the one that gives its grantor the option, so that a restore can repeat them.
 fn maintainers(catalog: &Catalog) -> Vec<(Relation, AclEntry)> {
     let tables = catalog.tables().cloned().map(Relation::Table);
     let mut found = Vec::new();
     for relation in tables.chain(catalog.views().cloned().map(Relation::View)) {
         let acl = Acl::of(Securable::Relation, relation.owner(), relation.privileges(), None);
-        found.extend(acl.maintainers().map(|entry| (relation.clone(), *entry)));
+        let (mut open, mut grantors): (Vec<_>, _) = (acl.maintainers().copied().collect(), vec![relation.owner()]);
+        while !open.is_empty() {
+            let entry = open.remove(open.iter().position(|entry| grantors.contains(&entry.grantor)).unwrap_or(0));
+            grantors.extend(entry.options.contains(Privileges::MAINTAIN).then_some(entry.grantee));
+            found.push((relation.clone(), entry));
+        }
     }
     found
 }
