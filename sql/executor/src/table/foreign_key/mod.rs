@@ -468,7 +468,7 @@ impl KeyPlace<'_> {
         Ok(is_found.then_some(self.path))
     }
 
-    /// [`KeyPlace::is_visible`] as a search that follows an execution.
+    /// Whether a row has the key now, as a search that follows an execution. The key lock is held.
     pub fn find_later(&self, transaction: &dyn Transaction) -> Result<bool> {
         if self.entry.is_none() {
             return Ok(false);
