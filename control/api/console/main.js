@@ -4,19 +4,19 @@
 // `refresh`, which is called every `seconds`, and `leave`.
 
 import { call, context, link, token } from "./api.js";
-import { backups } from "./backups.js";
-import { branches } from "./branches.js";
+import { backups } from "./cluster/backups.js";
+import { branches } from "./cluster/branches.js";
 import { showConnection } from "./connect.js";
-import { editor } from "./editor.js";
-import { events } from "./events.js";
+import { editor } from "./editor/editor.js";
+import { events } from "./cluster/events.js";
 import { counted, shortName } from "./format.js";
-import { insights, monitoring } from "./insights.js";
-import { nodes, processStatus } from "./nodes.js";
+import { insights, monitoring } from "./insights/insights.js";
+import { nodes, processStatus } from "./cluster/nodes.js";
 import { overview } from "./overview.js";
 import { replication } from "./replication.js";
 import { sessions } from "./sessions.js";
-import { storage } from "./storage.js";
-import { tables } from "./tables.js";
+import { storage } from "./cluster/storage.js";
+import { tables } from "./schema/tables.js";
 import { badge, field, fill, h, icon, refill, select } from "./widgets.js";
 
 const CLUSTER_PAGES = {

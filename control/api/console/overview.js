@@ -3,9 +3,9 @@
 import { call, context, link, ofBranch } from "./api.js";
 import { chartGrid, rangeChoice } from "./charts.js";
 import { connectionPanel } from "./connect.js";
-import { eventList } from "./events.js";
+import { eventList } from "./cluster/events.js";
 import { bytes, count, decimal, duration, percent } from "./format.js";
-import { problems } from "./nodes.js";
+import { problems } from "./cluster/nodes.js";
 import { card, empty, fill, h, refill, tile } from "./widgets.js";
 
 function tiles(insights, { charts }) {

@@ -1,8 +1,8 @@
 // Tables with their sizes, and their scans on all computes.
 
-import { call, link, ofBranch } from "./api.js";
-import { bytes, count, counted, dateTime } from "./format.js";
-import { bar, card, fill, h, refill, select, table } from "./widgets.js";
+import { call, link, ofBranch } from "../api.js";
+import { bytes, count, counted, dateTime } from "../format.js";
+import { bar, card, fill, h, refill, select, table } from "../widgets.js";
 
 const quoted = name => `"${name.replaceAll('"', '""')}"`;
 const unused = table => table.indexes.filter(index => !index.scans && !index.isConstraint);

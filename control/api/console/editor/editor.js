@@ -1,9 +1,9 @@
 // The SQL editor. Each run is a session of its own, as a role whose password is kept only in this page's memory.
 
-import { call, context, ofBranch } from "./api.js";
-import { count, counted, duration } from "./format.js";
+import { call, context, ofBranch } from "../api.js";
+import { count, counted, duration } from "../format.js";
 import { planTree } from "./plan.js";
-import { action, card, empty, field, fill, h, select } from "./widgets.js";
+import { action, card, empty, field, fill, h, select } from "../widgets.js";
 
 const KEYWORDS = new Set(`add all alter analyze and as asc begin between by case check column commit constraint create cross default delete desc
   distinct do drop else end except exists explain false for foreign from full function grant group having if in index inner insert intersect into

@@ -1,8 +1,8 @@
 // Instances with their nodes, and the processes of the other tiers.
 
-import { call, post, remove } from "./api.js";
-import { bytes, counted, duration, percent, shortName, word } from "./format.js";
-import { action, ask, badge, card, field, h, refill, table } from "./widgets.js";
+import { call, post, remove } from "../api.js";
+import { bytes, counted, duration, percent, shortName, word } from "../format.js";
+import { action, ask, badge, card, field, h, refill, table } from "../widgets.js";
 
 const TONES = { MISSING: "bad", GONE: "bad", STARTING: "warn", DRAINING: "warn", MAINTENANCE: "warn", LEARNER: "warn", ABSENT: "warn", IDLE: "plain", SUSPENDED: "plain" };
 const TIERS = { compute: "Other computes", cache: "Cache nodes", pages: "Page servers", compactor: "Compactors", log: "Log nodes" };

@@ -1,10 +1,10 @@
 // The tables and row counts of a time, shown before a restore. Rows are counted by SQL under `alluvium.as_of`, as a role that logs
 // in with its own password: an API token reads none.
 
-import { call, post } from "./api.js";
-import { login } from "./editor.js";
-import { count, dateTime } from "./format.js";
-import { action, empty, field, fill, h, table } from "./widgets.js";
+import { call, post } from "../api.js";
+import { login } from "../editor/editor.js";
+import { count, dateTime } from "../format.js";
+import { action, empty, field, fill, h, table } from "../widgets.js";
 
 const MAX_TABLES = 200;
 /** Counting stops here, so that a preview of a large table takes seconds. */

@@ -1,9 +1,9 @@
 // Query insights, and the page of all other charts.
 
-import { call, context, ofBranch } from "./api.js";
-import { chartGrid, range, rangeChoice } from "./charts.js";
-import { bytes, count, decimal, duration, percent } from "./format.js";
-import { ask, bar, card, fill, h, refill, select, table, tile } from "./widgets.js";
+import { call, context, ofBranch } from "../api.js";
+import { chartGrid, range, rangeChoice } from "../charts.js";
+import { bytes, count, decimal, duration, percent } from "../format.js";
+import { ask, bar, card, fill, h, refill, select, table, tile } from "../widgets.js";
 
 /** The colours that the chart of the load has. */
 const WAIT_COLORS = { CPU: "#14a88b", Lock: "#e5604d", PageRead: "#4c8dee", Log: "#e9a23b", Backpressure: "#a472e6", Client: "#d96aa7", Sleep: "#8b95a3" };

@@ -1,8 +1,8 @@
 // The archive of the log, and backups in a second store.
 
-import { call, post, remove } from "./api.js";
-import { bytes, count, dateTime, duration, word } from "./format.js";
-import { action, ask, badge, bar, card, empty, h, refill, table, tile, toast } from "./widgets.js";
+import { call, post, remove } from "../api.js";
+import { bytes, count, dateTime, duration, word } from "../format.js";
+import { action, ask, badge, bar, card, empty, h, refill, table, tile, toast } from "../widgets.js";
 
 const TONES = { CURRENT: "good", SUCCEEDED: "good", RUNNING: "warn", OFF: "warn", LATE: "bad", FAILED: "bad" };
 const state = name => badge(`${TONES[name]}.dot`, word(name));

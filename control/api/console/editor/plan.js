@@ -1,7 +1,7 @@
 // A plan of EXPLAIN (FORMAT JSON), drawn as a tree.
 
-import { count, decimal, duration, percent } from "./format.js";
-import { badge, bar, h } from "./widgets.js";
+import { count, decimal, duration, percent } from "../format.js";
+import { badge, bar, h } from "../widgets.js";
 
 /** Properties that the head of a node shows. */
 const IN_HEAD = /^(Node Type|Plans|Relation Name|Alias|Index Name|Subplan Name|Plan (Rows|Width)|(Startup|Total) Cost|Actual .*)$/;

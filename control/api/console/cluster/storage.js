@@ -1,8 +1,8 @@
 // Space in the object store, by branch and by shard.
 
-import { call, context } from "./api.js";
-import { bytes, count, word } from "./format.js";
-import { badge, bar, card, h, refill, table, tile } from "./widgets.js";
+import { call, context } from "../api.js";
+import { bytes, count, word } from "../format.js";
+import { badge, bar, card, h, refill, table, tile } from "../widgets.js";
 
 const TONES = { SERVING: "good", MOVING: "warn", UNSERVED: "bad" };
 const total = one => one.presentBytes + one.historyBytes;

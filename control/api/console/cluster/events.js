@@ -1,8 +1,8 @@
 // The list of events.
 
-import { call } from "./api.js";
-import { ago, dateTime, word } from "./format.js";
-import { badge, card, empty, h, refill, select, table } from "./widgets.js";
+import { call } from "../api.js";
+import { ago, dateTime, word } from "../format.js";
+import { badge, card, empty, h, refill, select, table } from "../widgets.js";
 
 const TONES = { INFO: "plain", WARNING: "warn", ERROR: "bad" };
 

@@ -1,10 +1,10 @@
 // Branches with their windows of restore, and restore points.
 
-import { call, context, link, post, remove } from "./api.js";
-import { showConnection } from "./connect.js";
-import { bytes, dateTime, duration, shortName, word } from "./format.js";
+import { call, context, link, post, remove } from "../api.js";
+import { showConnection } from "../connect.js";
+import { bytes, dateTime, duration, shortName, word } from "../format.js";
 import { preview } from "./preview.js";
-import { action, ask, badge, card, field, fill, h, refill, select, table } from "./widgets.js";
+import { action, ask, badge, card, field, fill, h, refill, select, table } from "../widgets.js";
 
 const LIFETIMES = [["", "Never"], ["3600s", "After an hour"], ["86400s", "After a day"], ["604800s", "After a week"]];
 const path = name => `branches/${encodeURIComponent(name)}`;
