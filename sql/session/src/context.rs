@@ -569,5 +569,7 @@ pub(super) fn formats_of(typed: &alluvium_settings::Typed) -> alluvium_types::fu
         interval_style: typed.interval_style,
         extra_float_digits: typed.extra_float_digits,
         escapes_bytea: typed.escapes_bytea,
+        xml_binary_is_hex: typed.xml_binary_is_hex,
+        xml_is_document: typed.xml_is_document,
     }
 }

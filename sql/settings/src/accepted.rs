@@ -67,6 +67,4 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("vacuum_cost_limit", integer(1, 10_000, Unit::None), "200"),
     accepted("vacuum_freeze_min_age", integer(0, 1_000_000_000, Unit::None), "50000000"),
     accepted("vacuum_freeze_table_age", integer(0, 2_000_000_000, Unit::None), "150000000"),
-    accepted("xmlbinary", Kind::Enum(&["base64", "hex"]), "base64"),
-    accepted("xmloption", Kind::Enum(&["content", "document"]), "content"),
 ];

@@ -306,6 +306,8 @@ const OWN: &[Definition] = &[
         "65536",
         "Memory of one sort or hash before it spills to disk.",
     ),
+    user("xmlbinary", Kind::Enum(&["base64", "hex"]), "base64", "Encoding of bytea values in XML."),
+    user("xmloption", Kind::Enum(&["content", "document"]), "content", "Whether the input of xml must be a document."),
 ];
 
 /// Settings that change no plan: sessions that differ in these only share theirs. Any other one counts.

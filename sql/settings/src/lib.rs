@@ -99,6 +99,8 @@ pub struct Typed {
     pub log: LogSettings,
     pub tcp: TcpSettings,
     pub escapes_bytea: bool,
+    pub xml_binary_is_hex: bool,
+    pub xml_is_document: bool,
     pub work_mem_bytes: usize,
     /// `None`: the default bound, a share of the disk.
     pub temp_file_limit_bytes: Option<u64>,

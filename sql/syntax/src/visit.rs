@@ -127,7 +127,7 @@ walk! {
     impl for Expr, before expr, after after_expr { Self { kind, .. } => [kind], }
     impl for ExprKind {
         Self::Literal(_) | Self::Parameter(_) | Self::Value { .. } => [],
-        Self::Default | Self::CurrentOf(_) | Self::Unsupported(_) => [],
+        Self::Default | Self::CurrentOf(_) => [],
         Self::Column(column) => [column],
         Self::Indirection { base, steps } => [base, steps],
         Self::Unary { op, operand } => [op, operand],
@@ -146,6 +146,7 @@ walk! {
         Self::Case { operand, branches, otherwise } => [operand, branches, otherwise],
         Self::Call(call) => [call],
         Self::Json(call) => [call],
+        Self::Xml(call) => [call],
         Self::ArrayQuery(query) | Self::Subquery(query) | Self::Exists(query) => [query],
     }
     impl for Step {
@@ -169,6 +170,10 @@ walk! {
         Self::Value { returning, options, .. } => [returning, options],
         Self::Nested(path) => [path],
     }
+    impl for XmlCall { Self { function, named, args } => [named, args, function], }
+    impl for XmlFunction { Self::Serialize { to, .. } => [to], Self::Table(columns) => [columns], _ => [], }
+    impl for XmlNamed { Self { value, .. } => [value], }
+    impl for XmlColumn { Self { type_name, path, default, .. } => [type_name, path, default], }
     impl for Argument { Self { value, .. } => [value], }
     impl for Over { Self::Named(_) => [], Self::Window(window) => [window], }
     impl for Window { Self { partition_by, order_by, frame, .. } => [partition_by, order_by, frame], }
@@ -208,7 +213,6 @@ walk! {
         Self::Subquery { query, .. } => [query],
         Self::Functions(functions) => [functions],
         Self::Join(join) => [join],
-        Self::Unsupported(_) => [],
     }
     impl for TableSample { Self { args, seed, .. } => [args, seed], }
     impl for FromFunctions { Self { functions, definitions, .. } => [functions, definitions], }

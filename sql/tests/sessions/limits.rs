@@ -43,6 +43,8 @@ fn cases() -> Vec<(&'static str, String)> {
         ("elements", "select array_fill(0, array[1342177270])".into()),
         ("nesting of a `jsonb`", "select (repeat('[', 10000) || repeat(']', 10000))::jsonb".into()),
         ("nesting of a `jsonpath`", "select (repeat('(', 2000) || '1' || repeat(')', 2000))::jsonpath".into()),
+        ("nesting of XML", "select (repeat('<a>', 2560) || repeat('</a>', 2560))::xml".into()),
+        ("nesting of an XPath", "select xpath(repeat('(', 1000) || '1' || repeat(')', 1000), '<a/>')".into()),
         ("digits of a `numeric`", "select repeat('9', 1310720)::numeric".into()),
         ("digits of a `numeric`", "select ('0.' || repeat('9', 163830))::numeric".into()),
         ("digits of a hexadecimal", format!("select 0x{}", "f".repeat(40_960))),

@@ -684,7 +684,7 @@ ALTER DOMAIN positive ADD CONSTRAINT small CHECK (VALUE < 1000);
 SELECT 5::positive;
 DROP DOMAIN positive CASCADE;
 
-= Extensions: btree_gin, btree_gist, pg_cron, pg_trgm, pgcrypto (digests and crypt), plpgsql, unaccent, uuid-ossp
+= Extensions: btree_gin, btree_gist, pg_cron, pg_trgm, pgcrypto, plpgsql, unaccent, uuid-ossp
 CREATE EXTENSION IF NOT EXISTS "uuid-ossp" WITH SCHEMA public;
 SELECT public.uuid_generate_v4();
 DROP EXTENSION "uuid-ossp";
@@ -693,6 +693,19 @@ DROP EXTENSION pg_cron;
 
 = Types of the extensions citext, hstore and ltree
 SELECT 'A'::citext = 'a', 'a=>1, b=>NULL'::hstore -> 'a', 'a.b'::ltree ~ '*.b';
+
+= XML and XPath
+SELECT xmlelement(NAME item, xmlattributes(id), name), xpath('/a/@b', '<a b="1"/>') FROM item;
+SELECT * FROM XMLTABLE('/a/b' PASSING '<a><b>1</b></a>' COLUMNS n int PATH '.');
+
+= Tables as XML
+SELECT table_to_xml('item', true, false, '');
+
+= The extensions intarray and tablefunc
+CREATE EXTENSION intarray;
+SELECT sort('{2,1}') | 3, '{1,2}' @@ '1&!3'::query_int;
+CREATE EXTENSION tablefunc;
+SELECT * FROM crosstab('SELECT item_id, day, quantity FROM sale ORDER BY 1, 2') AS t (item int, first int, second int);
 
 = Geometric types
 SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';

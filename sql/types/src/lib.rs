@@ -50,6 +50,7 @@ pub mod scalars;
 pub mod text;
 pub mod text_search;
 pub mod value;
+pub mod xml;
 
 pub use data_type::info::{Category, TYPES, TypeInfo};
 pub use data_type::lookup::{PartitionEntry, RangeTypes, TypeLookup};

@@ -113,6 +113,10 @@ CREATE TABLE app.talk (
 CREATE INDEX talk_words ON app.talk USING gin (words);
 CREATE INDEX talk_title ON app.talk USING gist (title gist_trgm_ops, topic);
 INSERT INTO app.talk VALUES (1, '[9,10)', 'top.food', 'Cafés of Paris');
+CREATE TABLE app.feed (id int, body xml DEFAULT xmlelement(NAME feed, xmlattributes(1 AS version)) CHECK (body IS DOCUMENT));
+INSERT INTO app.feed VALUES (1, '<feed><entry n="1">a &amp; b</entry></feed>'), (2, DEFAULT);
+CREATE VIEW app.entries AS SELECT xmlforest(f.id, e.title) AS entry, e.n
+    FROM app.feed f, XMLTABLE('/feed/entry' PASSING f.body COLUMNS n int PATH '@n' NOT NULL, title text PATH '.' DEFAULT 'none') e;
 CREATE EXTENSION earthdistance SCHEMA app CASCADE;
 CREATE TABLE app.venue (spot point, halls box[], outline polygon, place app.earth, EXCLUDE USING gist (outline WITH &&));
 CREATE INDEX venue_spot ON app.venue USING spgist (spot kd_point_ops);

@@ -70,6 +70,7 @@ async fn long_calls_obey_the_timeout() {
         "SELECT gcd(random(0.5, repeat('9', 131000)::numeric), random(0.5, repeat('9', 131000)::numeric))",
         "SELECT repeat('a', 1000000) LIKE '%' || repeat('a', 100000) || 'b'",
         "SELECT jsonb_path_exists((repeat('[', 900) || repeat(']', 900))::jsonb, 'strict $.**.**.**.**.** ? (@ == 1)')",
+        "SELECT xpath(repeat('count(//*[', 40) || '1' || repeat('])', 40), '<a><b/><b/></a>')",
         "SELECT (repeat('a.', 60000) || 'a')::ltree ~ (repeat('*.a.', 30000) || 'b')::lquery",
         "SELECT array_fill(0, ARRAY[300000]) && array_fill(1, ARRAY[300000])",
     ];

@@ -83,6 +83,7 @@ const RECIPES: &[(&str, &[&str])] = &[
             "hstore('a', repeat('a', #))",
         ],
     ),
+    ("xml", &["'<a>' || repeat('<b c=\"1\">d</b>', # / 16) || '</a>'", "'<a>' || repeat('&lt;', # / 4) || '</a>'"]),
     ("ltree", &["repeat('a.', least(#, 65000)) || 'b'"]),
     ("lquery", &["repeat('*.a.', least(#, 30000)) || 'c'", "repeat('c|', #) || 'a%@*'"]),
     ("ltxtquery", &["repeat('c | ', #) || 'd'", "repeat('!', #) || 'a'"]),

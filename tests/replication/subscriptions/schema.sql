@@ -44,7 +44,7 @@ CREATE TABLE rare (
     o1 regproc DEFAULT 'now', o2 regprocedure DEFAULT 'abs(int)', o3 regoper DEFAULT '||/',
     o4 regoperator DEFAULT '+(int,int)', o5 regclass DEFAULT 'typed', o6 regtype DEFAULT 'mood',
     o7 regnamespace DEFAULT 'public', o8 regrole DEFAULT 'postgres'::text::regrole, o9 regconfig DEFAULT 'english',
-    o10 regdictionary DEFAULT 'simple',
+    o10 regdictionary DEFAULT 'simple', x1 xml DEFAULT '<a b="1">c</a>d',
     g1 point DEFAULT '(0.1,-2)', g2 lseg DEFAULT '0,0,1,2', g3 path DEFAULT '[(0,0),(1,2)]', g4 box DEFAULT '0,0,1,2',
     g5 polygon DEFAULT '0,0,4,1,2,5', g6 line DEFAULT '{1,2,3}', g7 circle DEFAULT '1,2,0.3');
 ALTER TABLE rare REPLICA IDENTITY FULL;

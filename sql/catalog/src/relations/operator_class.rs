@@ -86,6 +86,7 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
             let terms = match class.entries {
                 ClassEntries::Ordered => continue,
                 ClassEntries::Scalar | ClassEntries::Vector(_) => T::Scalar,
+                ClassEntries::Elements => T::Array,
                 ClassEntries::Trigrams => T::Trigrams,
                 ClassEntries::Keys => T::Jsonb,
                 ClassEntries::Path => T::Path,

@@ -138,7 +138,7 @@ impl Visitor for Aliases {
             let alias = match entry {
                 FromItem::Relation { alias, .. } | FromItem::Subquery { alias, .. } => alias.as_ref(),
                 FromItem::Functions(functions) => functions.alias.as_ref(),
-                FromItem::Join(_) | FromItem::Unsupported(_) => None,
+                FromItem::Join(_) => None,
             };
             if let Some(alias) = alias {
                 self.written.insert(alias.name.name.clone());

@@ -1,6 +1,7 @@
 //! Translation of an operator and a value into the terms that a row must have.
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::extensions::intarray;
 use alluvium_types::functions::extensions::trigram::{self, Measure};
 use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I};
 use alluvium_types::scalars::ltree;
@@ -8,7 +9,7 @@ use alluvium_types::text_search::{Node, Operator, Query};
 use alluvium_types::{BaseType, Category, DataType, Datum};
 
 use super::interval::{EMPTY, Interval};
-use super::{KEPT_BYTES, Term, TermClass, distinct, key_term, limited, of_trigram, stored_bytes};
+use super::{KEPT_BYTES, KeyOrder, Term, TermClass, distinct, encode_key, key_term, limited, of_trigram, stored_bytes};
 
 /// The terms that a row must have.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +66,24 @@ impl TermSearch {
         }
     }
 
+    /// The elements that a `query_int` needs. Negations are left to the recheck.
+    fn of_integer_query(stored: &[u8]) -> Result<Self> {
+        let leaf = |integer| {
+            let mut term = Term::new();
+            encode_key(&Datum::Int4(integer), DataType::INT4, KeyOrder::ASCENDING, &mut term)?;
+            Ok(Self::Term(term))
+        };
+        let join = |is_or, left, right| {
+            let mut parts = match (is_or, left) {
+                (true, Self::Any(parts)) | (false, Self::All(parts)) => parts,
+                (_, left) => vec![left],
+            };
+            parts.push(right);
+            if is_or { Self::Any(parts) } else { Self::All(parts) }
+        };
+        intarray::query::fold(stored, leaf, |_| Self::EVERYTHING, join)
+    }
+
     /// The lexemes that a query needs. Negations, weights and distances are left to the recheck.
     fn of_query(query: Query<'_>) -> Result<Self> {
         alluvium_base::stack::check()?;
@@ -101,6 +120,7 @@ impl TermClass {
         let is = |base: BaseType| value.base == base && !value.array;
         let is_ordering = matches!(operator, I::Compare(_)) && operator != I::NOT_EQUAL;
         match self {
+            Self::Array if operator == I::Matches => is(BaseType::QueryInt) && column.base == BaseType::Int4,
             Self::Array => matches!(operator, I::Contains | I::Overlaps | I::EQUAL) && are_alike(column, value),
             Self::Jsonb => matches!(operator, I::Contains | I::HasKey | I::HasAnyKey | I::HasAllKeys),
             Self::JsonbPath | Self::Operands => operator == I::Contains,
@@ -136,6 +156,7 @@ impl TermClass {
             (Self::Array, I::Contains, Datum::Array(array)) if array.elements.iter().any(Datum::is_null) => {
                 TermSearch::NOTHING
             }
+            (Self::Array, I::Matches, _) => TermSearch::of_integer_query(stored_bytes(value))?,
             (Self::Array, I::Overlaps, _) => TermSearch::any(terms()?),
             (Self::Jsonb, I::HasKey, Datum::Text(key)) => TermSearch::Term(limited(key_term(key))),
             (Self::Jsonb, I::HasAnyKey | I::HasAllKeys, Datum::Array(keys)) => {

@@ -160,14 +160,15 @@ pub(crate) fn position(table: &Table, column: &Ident) -> Result<usize> {
     table.column(name).ok_or_else(missing)
 }
 
-/// The only option of an operator class is `siglen`, the size of a GiST signature. It means nothing for an inverted index.
+/// The options of operator classes are `siglen` and `numranges`, the sizes of GiST keys. They mean nothing for an inverted index.
 fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Definition]) -> Result<()> {
     for (at, option) in options::written(given).iter().enumerate() {
         let message = match option.split_once('=').unwrap_or((option, "")) {
             _ if method != IndexMethod::Gist => return Err(SqlError::unsupported("an option of an operator class")),
-            ("siglen", _) if at > 0 => "parameter \"siglen\" specified more than once".to_owned(),
+            (name @ ("siglen" | "numranges"), _) if at > 0 => format!("parameter \"{name}\" specified more than once"),
             ("siglen", value) if matches!(value.parse(), Ok(1..=2024)) => continue,
-            ("siglen", value) => format!("value {value} out of bounds for option \"siglen\""),
+            ("numranges", value) if matches!(value.parse(), Ok(1..=252)) => continue,
+            (name @ ("siglen" | "numranges"), value) => format!("value {value} out of bounds for option \"{name}\""),
             (name, _) => format!("unrecognized parameter \"{name}\""),
         };
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));

@@ -2,7 +2,6 @@
 
 use super::{
     CollationName, ColumnRef, FunctionName, Ident, OperatorName, OrderBy, Pos, QualifiedName, Query, TypeName,
-    Unsupported,
 };
 
 /// A scalar expression.
@@ -80,8 +79,8 @@ pub enum ExprKind {
     CurrentOf(Ident),
     /// A function of SQL/JSON.
     Json(Box<super::JsonCall>),
-    /// An XML form.
-    Unsupported(Box<Unsupported>),
+    /// A function of SQL/XML.
+    Xml(Box<super::XmlCall>),
 }
 
 /// A constant. A minus sign before a number is part of it.

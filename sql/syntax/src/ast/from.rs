@@ -1,6 +1,6 @@
 //! Entries of FROM.
 
-use super::{CollationName, Expr, FunctionName, Ident, Pos, Query, RelationRef, TypeName, Unsupported};
+use super::{CollationName, Expr, FunctionName, Ident, Pos, Query, RelationRef, TypeName};
 
 /// An entry of FROM.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,11 +19,9 @@ pub enum FromItem {
         alias: Option<Alias>,
         pos: Pos,
     },
-    /// A function, `JSON_TABLE`, or `ROWS FROM (…)`.
+    /// A function, `JSON_TABLE`, `XMLTABLE`, or `ROWS FROM (…)`.
     Functions(Box<FromFunctions>),
     Join(Box<Join>),
-    /// `XMLTABLE`.
-    Unsupported(Box<Unsupported>),
 }
 
 /// `AS name [(columns)]`.

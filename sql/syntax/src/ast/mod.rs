@@ -18,6 +18,7 @@ mod setting;
 mod statement;
 mod transaction;
 mod trigger;
+mod xml;
 
 pub use copy::*;
 pub use cursor::*;
@@ -36,3 +37,4 @@ pub use setting::*;
 pub use statement::*;
 pub use transaction::*;
 pub use trigger::*;
+pub use xml::*;

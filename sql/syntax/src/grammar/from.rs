@@ -60,7 +60,6 @@ impl Parser<'_> {
     }
 
     fn table_primary(&mut self) -> Result<FromItem> {
-        let start = self.pos();
         let lateral = self.eat(Kw::Lateral);
         let pos = self.pos();
         if self.at_subquery() || lateral && self.at(Tk::LParen) {
@@ -76,16 +75,18 @@ impl Parser<'_> {
             join.alias = self.alias()?;
             return Ok(FromItem::Join(join));
         }
-        if self.at_offset(1, Tk::LParen) && self.eat(Kw::JsonTable) {
-            let functions = vec![(self.json_call(JsonFunction::Table, false, pos)?, Vec::new())];
+        if self.at_offset(1, Tk::LParen)
+            && let Some(is_json) = self.eat_one_of(&[(Kw::JsonTable, true), (Kw::Xmltable, false)])
+        {
+            let call = if is_json {
+                self.json_call(JsonFunction::Table, false, pos)?
+            } else {
+                self.xml_call(Kw::Xmltable, pos)?
+            };
+            let functions = vec![(call, Vec::new())];
             let (alias, definitions) = (self.alias()?, Vec::new());
             let item = FromFunctions { lateral, rows_from: false, functions, ordinality: false, alias, definitions };
             return Ok(FromItem::Functions(Box::new(item)));
-        }
-        if self.at_offset(1, Tk::LParen) && self.eat(Kw::Xmltable) {
-            self.skip_arguments()?;
-            self.alias()?;
-            return Ok(FromItem::Unsupported(Box::new(self.unsupported("XMLTABLE", start))));
         }
         if lateral || self.at([Kw::Rows, Kw::From]) || self.at_call() {
             return self.table_functions(lateral);

@@ -92,7 +92,7 @@ impl Printer {
                 level(expr) == Level::Operand && !call.within_group && call.filter.is_none() && call.over.is_none()
             }
             ExprKind::Json(call) => call.filter.is_none() && call.over.is_none(),
-            kind => matches!(kind, ExprKind::Special { .. }),
+            kind => matches!(kind, ExprKind::Special { .. } | ExprKind::Xml(_)),
         };
         let is_bare = is_call || expr.as_name().is_some();
         self.text_if(!is_bare, "(").node(expr).text_if(!is_bare, ")")
@@ -236,7 +236,7 @@ impl Print for Expr {
             Exists(query) => out.text("EXISTS (").node(query).text(")"),
             Default => out.text("DEFAULT"),
             CurrentOf(cursor) => out.text("CURRENT OF ").node(cursor),
-            Unsupported(form) => out.node(form),
+            Xml(call) => out.node(call),
         };
         out.text_if(is_enclosed, ")");
     }

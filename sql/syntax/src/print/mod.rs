@@ -14,6 +14,7 @@ mod setting;
 mod statement;
 mod transaction;
 mod trigger;
+mod xml;
 
 use crate::keyword::{Category, Kw};
 

@@ -256,7 +256,6 @@ impl Print for FromItem {
             }
             Self::Functions(functions) => functions.print(out),
             Self::Join(join) => join.print(out),
-            Self::Unsupported(item) => item.print(out),
         }
     }
 }

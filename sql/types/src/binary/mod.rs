@@ -117,6 +117,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             Datum::Bits(Arc::new(BitString::new(length, bits.to_vec())))
         }
         Enum => super::data_type::custom::parse_label(utf8(bytes)?, data_type, context)?,
+        Xml => crate::xml::decode(bytes, context)?,
         base if let Some(of) = base.extension() => of.datum((of.receive)(bytes)?.ok_or_else(|| malformed(data_type))?),
         Record if data_type.custom != 0 => array::decode_record(bytes, data_type, context)?,
         base if base.range_subtype().is_some() || base.is_custom_range() => range::decode(bytes, data_type, context)?,

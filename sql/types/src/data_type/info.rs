@@ -177,6 +177,7 @@ types! {{
 }
 extensions {
     Cid extension::cid::CID,
+    Xml crate::xml::XML,
     Macaddr extension::macaddr::MACADDR,
     Macaddr8 extension::macaddr::MACADDR8,
     Xid8 extension::snapshot::XID8,
@@ -195,6 +196,7 @@ extensions {
     Ltree extension::ltree::LTREE,
     Lquery extension::ltree::LQUERY,
     Ltxtquery extension::ltree::LTXTQUERY,
+    QueryInt crate::functions::extensions::intarray::query::QUERY_INT,
     Vector vector::VECTOR,
     Halfvec vector::HALFVEC,
     Sparsevec vector::SPARSEVEC,
@@ -323,7 +325,8 @@ impl DataType {
 
     /// Whether its values can be grouped: it has an `=` that tells equal values.
     pub fn has_equality(self) -> bool {
-        !matches!(self.base, BaseType::Json | BaseType::Jsonpath) && !self.base.is_geometric()
+        !matches!(self.base, BaseType::Json | BaseType::Jsonpath | BaseType::Xml | BaseType::QueryInt)
+            && !self.base.is_geometric()
     }
 
     /// int2vector and oidvector: arrays of the catalog, written without braces.

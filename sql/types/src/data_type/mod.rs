@@ -34,6 +34,7 @@ pub enum BaseType {
     Cid = 29,
     OidVector = 30,
     Json = 114,
+    Xml = 142,
     PgNodeTree = 194,
     Point = 600,
     Lseg = 601,
@@ -117,6 +118,8 @@ pub enum BaseType {
     Ltxtquery = 15_108,
     /// Of the extension cube.
     Cube = 15_120,
+    /// Of the extension intarray.
+    QueryInt = 15_130,
     /// This and the next two are of the extension vector.
     Vector = 15_110,
     Halfvec = 15_112,

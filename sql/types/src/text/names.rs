@@ -11,9 +11,6 @@ use crate::functions::extensions::extension_of_type;
 use crate::text_search::objects::{self, TextSearchKind};
 use crate::{BaseType, DataType, TypeLookup};
 
-/// Types of PostgreSQL that do not exist here. `regtype` knows their OIDs, because tools compare the types of columns with them.
-const ABSENT_TYPES: [(u32, &str); 1] = [(142, "xml")];
-
 /// A built-in type by a name that may be in quotes: `int4`, `"pg_catalog"."int4"`.
 fn built_in_type(text: &str) -> Result<DataType> {
     if !text.contains('"') {
@@ -42,10 +39,7 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         context.session.system_information().require_usage(trimmed)?;
     }
     match base {
-        BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid).or_else(|error| {
-            let bare = trimmed.strip_prefix("pg_catalog.").unwrap_or(trimmed);
-            ABSENT_TYPES.iter().find(|(_, name)| name.eq_ignore_ascii_case(bare)).map(|(oid, _)| *oid).ok_or(error)
-        }),
+        BaseType::Regtype => type_by_name(trimmed, context).map(DataType::declared_oid),
         BaseType::Regproc => catalog(context)?.function_by_name(trimmed, &search_path(context)),
         BaseType::Regprocedure => function_with_arguments(trimmed, context),
         BaseType::Regoper => catalog(context)?.operator_by_name(trimmed, None, &search_path(context)),
@@ -114,9 +108,6 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
     let name = match base {
         _ if oid == 0 && base != BaseType::Oid && base != BaseType::Xid => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
-        BaseType::Regtype if let Some((_, name)) = ABSENT_TYPES.iter().find(|(known, _)| *known == oid) => {
-            Some((*name).into())
-        }
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &search_path(context))),
         BaseType::Regprocedure => {

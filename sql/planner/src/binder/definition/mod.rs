@@ -148,7 +148,6 @@ fn entry_number(mut item: &FromItem) -> Option<usize> {
             FromItem::Relation { relation, .. } => relation.name.pos,
             FromItem::Subquery { pos, .. } => *pos,
             FromItem::Functions(functions) => functions.functions.first()?.0.pos,
-            FromItem::Unsupported(_) => return None,
         });
     }
 }
@@ -187,7 +186,7 @@ impl VisitorMut for Numbering {
         match item {
             FromItem::Relation { relation, .. } => relation.name.pos = self.next(),
             FromItem::Subquery { pos, .. } => *pos = self.next(),
-            FromItem::Functions(_) | FromItem::Join(_) | FromItem::Unsupported(_) => {}
+            FromItem::Functions(_) | FromItem::Join(_) => {}
         }
         Ok(())
     }

@@ -352,7 +352,6 @@ impl VisitorMut for Rewrite<'_> {
             FromItem::Subquery { alias, .. } => (alias, false),
             // A function's only column is called after the alias, which may have changed.
             FromItem::Functions(functions) => (&mut functions.alias, functions.definitions.is_empty()),
-            FromItem::Unsupported(item) => return Err(item.error()),
         };
         let columns = match alias.take() {
             _ if entry.has_identities => Vec::new(),

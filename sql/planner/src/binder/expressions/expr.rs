@@ -62,7 +62,7 @@ impl Binder<'_> {
             ExprKind::Unary { op, operand } => self.written_operator(op).and_then(|op| self.unary(op, operand, scope)),
             ExprKind::Default => Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             ExprKind::CurrentOf(_) => Err(SqlError::unsupported("WHERE CURRENT OF in this statement")),
-            ExprKind::Unsupported(form) => Err(form.error()),
+            ExprKind::Xml(call) => self.xml_call(call, scope),
             ExprKind::Json(call) => self.json_call(call, pos, scope),
             ExprKind::Value { function, precision } => self.value_function(*function, *precision),
             ExprKind::Indirection { base, steps } => return self.access(base, steps, scope),
@@ -358,7 +358,10 @@ impl Binder<'_> {
                 }
                 return Ok(Scalar::IsNull { expr: Box::new(operand), negated });
             }
-            (Test::Document, _) => return Err(SqlError::unsupported("IS DOCUMENT")),
+            (Test::Document, _) => {
+                let test = self.document_test(operand, scope)?;
+                return Ok(if negated { constant::not(test) } else { test });
+            }
             (Test::Json { kind, unique_keys }, _) => {
                 let test = self.json_test(operand, kind, unique_keys, scope)?;
                 return Ok(if negated { constant::not(test) } else { test });

@@ -14,3 +14,4 @@ pub(crate) mod special;
 pub(crate) mod sql_json;
 pub(crate) mod subquery;
 pub(crate) mod user_cast;
+pub(crate) mod xml;

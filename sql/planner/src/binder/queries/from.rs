@@ -7,6 +7,7 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Privilege, Relation, View};
 use alluvium_syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
 use alluvium_types::functions::Overloads;
+use alluvium_types::functions::extensions::extension_of_function;
 use alluvium_types::{DataType, Datum};
 
 use super::derived_locks::{derived, tables_below};
@@ -81,7 +82,6 @@ impl Binder<'_> {
                     break self.subquery_in_from(query, alias.as_ref(), if *is_lateral { lateral } else { parent })?;
                 }
                 FromItem::Functions(functions) => break self.functions_in_from(functions, lateral)?,
-                FromItem::Unsupported(item) => return Err(self.place(item.error(), item.pos)),
             }
         };
         rel = self.record_entry(first, rel, &mut names)?;
@@ -413,6 +413,11 @@ impl Binder<'_> {
             Some(lateral) => lateral.in_clause(Clause::From),
             None => Scope { namespace: &empty, parent: None, level: &level, clause: Clause::From },
         };
+        if let ast::ExprKind::Xml(call) = &expr.kind
+            && let ast::XmlFunction::Table(columns) = &call.function
+        {
+            return self.xml_table(call, columns, alias, &scope).map_err(|error| self.place(error, expr.pos));
+        }
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
         let form = call
             .and_then(|call| BuiltinForm::of(&function_name, &self.overloads(call.name.0.schema(), &function_name)));
@@ -469,7 +474,10 @@ impl Binder<'_> {
             return self.value_in_from(value, ordinality, visible, alias);
         };
         let bound = bound.map_or_else(|| self.args(&args, &scope), Ok)?;
-        let overloads = Overloads::builtin(&function_name).naming(&self.context.eval).casting(self.implicit_casts());
+        let is_hidden = extension_of_function(&function_name).is_some()
+            && !self.overloads(call.and_then(|call| call.name.0.schema()), &function_name).has_builtins();
+        let overloads = if is_hidden { Overloads::new(&function_name) } else { Overloads::builtin(&function_name) };
+        let overloads = overloads.naming(&self.context.eval).casting(self.implicit_casts());
         // Syntax, as in PostgreSQL.
         if function_name == "unnest" && bound.len() > 1 {
             return self.side_by_side(bound, ordinality, visible, alias);

@@ -46,6 +46,7 @@ fn name(expr: &Expr) -> Option<(&str, bool)> {
         ExprKind::Call(call) => &call.name.0.name,
         ExprKind::Special { form, .. } => form.name(),
         ExprKind::Json(call) => call.function.name(),
+        ExprKind::Xml(call) => call.function.name(),
         ExprKind::Value { function, .. } => function.name(),
         ExprKind::Exists(_) => "exists",
         ExprKind::Array(_) | ExprKind::ArrayQuery(_) => "array",

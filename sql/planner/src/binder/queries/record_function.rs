@@ -3,10 +3,13 @@
 //!
 //! Each gives JSON objects; their members become columns by [`alluvium_types::functions::member_function`].
 
+use std::sync::Arc;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Alias, Expr, TypedColumn};
 use alluvium_types::functions::Overloads;
-use alluvium_types::{DataType, Datum};
+use alluvium_types::functions::extensions::tablefunc;
+use alluvium_types::{DataType, Datum, Record, RowType};
 
 use crate::binder::Binder;
 use crate::binder::calls::resolve;
@@ -112,7 +115,7 @@ impl Binder<'_> {
     /// The columns of a definition list for a function whose `columns` are an anonymous row and perhaps its ordinality.
     pub(crate) fn define_fields(
         &mut self,
-        rel: Rel,
+        mut rel: Rel,
         mut columns: Vec<(String, Scalar)>,
         ordinality: bool,
         definitions: &[TypedColumn],
@@ -123,7 +126,15 @@ impl Binder<'_> {
         let (_, row) = row.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
         let integer = |value: usize| crate::binder::expressions::expr::integer(value as i64);
         let mut computed = Vec::with_capacity(definitions.len());
-        for (at, (name, data_type, null)) in self.defined_columns(definitions)?.into_iter().enumerate() {
+        let wanted = self.defined_columns(definitions)?;
+        if let Rel::Function { function, args, .. } = &mut rel
+            && function.extension() == Some(tablefunc::EXTENSION.name)
+        {
+            let shape = Arc::new(RowType::anonymous(wanted.iter().map(|(_, data_type, _)| *data_type)));
+            let value = Record::datum(&shape, vec![Datum::Null; wanted.len()]);
+            args.push(Scalar::Literal { value, data_type: DataType::RECORD });
+        }
+        for (at, (name, data_type, null)) in wanted.into_iter().enumerate() {
             let args = vec![row.clone(), integer(at), integer(definitions.len()), null];
             let field = Scalar::Call {
                 function: alluvium_types::functions::defined_field_function(),

@@ -5,6 +5,7 @@ pub(crate) mod json;
 pub(crate) mod operand;
 pub(crate) mod special;
 pub(crate) mod window;
+pub(crate) mod xml;
 
 use alluvium_base::error::Result;
 

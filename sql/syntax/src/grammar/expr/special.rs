@@ -104,9 +104,7 @@ impl Parser<'_> {
             return Ok(Expr::new(ExprKind::Special { form: SpecialForm::MergeAction, args: Vec::new() }, pos));
         }
         if keyword.is_function_syntax() {
-            self.skip_arguments()?;
-            let call = self.unsupported(keyword.as_str().to_ascii_uppercase(), pos);
-            return Ok(Expr::new(ExprKind::Unsupported(Box::new(call)), pos));
+            return self.xml_call(keyword, pos);
         }
         if keyword == Kw::Collation {
             self.expect(Kw::For)?;
@@ -121,19 +119,6 @@ impl Parser<'_> {
             Kw::Trim => parser.trim_arguments(pos),
             _ => parser.special_form(keyword, pos),
         })
-    }
-
-    /// Takes the parenthesis that opens here, with all that it holds.
-    pub(crate) fn skip_arguments(&mut self) -> Result<()> {
-        self.expect(Tk::LParen)?;
-        while !self.eat(Tk::RParen) {
-            match self.peek() {
-                Tk::LParen => self.skip(self.past_parentheses(0)),
-                Tk::Semicolon | Tk::End | Tk::Error => return self.unexpected(),
-                _ => self.skip(1),
-            }
-        }
-        Ok(())
     }
 
     fn special_form(&mut self, keyword: Kw, pos: Pos) -> Result<Expr> {

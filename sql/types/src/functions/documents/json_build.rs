@@ -162,7 +162,7 @@ fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &m
 }
 
 /// Text of a value that becomes a JSON string; a `T` between date and time.
-fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+pub(crate) fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
     match value {
         Datum::Date(days) => {

@@ -156,6 +156,8 @@ pub enum ClassEntries {
     Ordered,
     /// The value, as the one term of an inverted index.
     Scalar,
+    /// The elements of an array.
+    Elements,
     /// The trigrams of a text.
     Trigrams,
     /// The keys and the values of a map.

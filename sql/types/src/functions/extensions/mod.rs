@@ -9,11 +9,13 @@ mod definition;
 mod earthdistance;
 mod fuzzystrmatch;
 mod hstore;
+pub mod intarray;
 mod ltree;
 pub mod moddatetime;
 pub(crate) mod pgcrypto;
 pub mod plpgsql;
 mod statements;
+pub mod tablefunc;
 #[cfg(test)]
 mod tests;
 pub mod trigram;
@@ -41,6 +43,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &earthdistance::EXTENSION,
     &fuzzystrmatch::EXTENSION,
     &hstore::EXTENSION,
+    &intarray::EXTENSION,
     &ltree::EXTENSION,
     &moddatetime::EXTENSION,
     &pgcrypto::EXTENSION,
@@ -48,6 +51,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &trigram::EXTENSION,
     &statements::EXTENSION,
     &plpgsql::EXTENSION,
+    &tablefunc::EXTENSION,
     &unaccent::EXTENSION,
     &uuid_ossp::EXTENSION,
     &vector::EXTENSION,

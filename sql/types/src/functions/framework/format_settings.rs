@@ -21,6 +21,10 @@ pub struct Formats {
     pub extra_float_digits: i32,
     /// Whether `bytea_output` is `escape`.
     pub escapes_bytea: bool,
+    /// Whether `xmlbinary` is `hex`.
+    pub xml_binary_is_hex: bool,
+    /// Whether `xmloption` is `document`.
+    pub xml_is_document: bool,
 }
 
 impl Default for Formats {
@@ -32,6 +36,8 @@ impl Default for Formats {
             interval_style: IntervalStyle::default(),
             extra_float_digits: 1,
             escapes_bytea: false,
+            xml_binary_is_hex: false,
+            xml_is_document: false,
         }
     }
 }

@@ -88,6 +88,7 @@ static AGGREGATE_TOPICS: &[&[AggregateFunction]] = &[
     crate::functions::aggregates::json::AGGREGATES,
     crate::functions::aggregates::json::VARIANTS,
     crate::functions::aggregates::ranges::AGGREGATES,
+    crate::xml::AGGREGATES,
 ];
 
 static TABLE_TOPICS: &[&[TableFunction]] = &[

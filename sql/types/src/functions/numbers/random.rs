@@ -102,7 +102,7 @@ fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// The Box-Muller transform.
-fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+pub(crate) fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (mean, deviation) = (args.first().map_or(Ok(0.0), float8)?, args.get(1).map_or(Ok(1.0), float8)?);
     let (radius, turn) = (1.0 - fraction(context), 1.0 - fraction(context));
     Ok(Datum::Float8(deviation * ((-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * turn).sin()) + mean))

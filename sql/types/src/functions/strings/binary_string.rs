@@ -91,7 +91,7 @@ fn encode(from: &[u8], encoding: &str) -> Result<Datum> {
 }
 
 /// Base 64 in lines of 76 characters.
-fn encode_base64(from: &[u8]) -> Result<String> {
+pub(crate) fn encode_base64(from: &[u8]) -> Result<String> {
     let _reserved = reserve_value(from.len() / 3 * 4)?;
     let mut out = String::with_capacity(from.len() * 4 / 3 + 4);
     for (index, chunk) in from.chunks(3).enumerate() {
@@ -117,7 +117,7 @@ fn decode(from: &str, encoding: &str) -> Result<Datum> {
     }))
 }
 
-fn decode_base64(from: &str) -> Result<Vec<u8>> {
+pub(crate) fn decode_base64(from: &str) -> Result<Vec<u8>> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let (mut out, mut group, mut digits, mut padding) = (Vec::with_capacity(from.len() * 3 / 4), 0u32, 0, 0);
     for character in from.chars() {

@@ -193,6 +193,6 @@ fn is_json(data_type: DataType) -> bool {
     data_type.same_type(DataType::JSON) || data_type.same_type(DataType::JSONB)
 }
 
-fn text_constant(text: &str) -> Scalar {
+pub(super) fn text_constant(text: &str) -> Scalar {
     Scalar::Literal { value: Datum::text(text), data_type: DataType::TEXT }
 }

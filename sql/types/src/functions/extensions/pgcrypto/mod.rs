@@ -1,6 +1,8 @@
-//! The extension `pgcrypto`: digests, random bytes and password hashes.
+//! The extension `pgcrypto`: digests, random bytes, password hashes, ciphers and PGP messages.
 
+mod cipher;
 mod crypt;
+mod pgp;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
@@ -14,15 +16,32 @@ use crate::{DataType as T, Datum};
 
 /// The extension `pgcrypto`.
 pub static EXTENSION: AvailableExtension = AvailableExtension {
-    functions: &[FUNCTIONS, crypt::FUNCTIONS],
+    functions: &[FUNCTIONS, crypt::FUNCTIONS, cipher::FUNCTIONS, pgp::FUNCTIONS, pgp::ARMOR],
+    table_functions: pgp::TABLE_FUNCTIONS,
     aliases: &["gen_random_uuid"],
     oids: Oids {
         functions: "
+            armor 15600(bytea) 15601(bytea,_text,_text)
             crypt 9611(text,text)
+            dearmor 15602(text)
+            decrypt 15603(bytea,bytea,text)
+            decrypt_iv 15604(bytea,bytea,bytea,text)
             digest 9010(text,text) 9011(bytea,text)
+            encrypt 15605(bytea,bytea,text)
+            encrypt_iv 15606(bytea,bytea,bytea,text)
             gen_random_bytes 9014(int4)
             gen_salt 9612(text) 9613(text,int4)
-            hmac 9012(text,text,text) 9013(bytea,bytea,text)",
+            hmac 9012(text,text,text) 9013(bytea,bytea,text)
+            pgp_armor_headers 15607(text)
+            pgp_key_id 15608(bytea)
+            pgp_pub_decrypt 15609(bytea,bytea) 15610(bytea,bytea,text) 15611(bytea,bytea,text,text)
+            pgp_pub_decrypt_bytea 15612(bytea,bytea) 15613(bytea,bytea,text) 15614(bytea,bytea,text,text)
+            pgp_pub_encrypt 15615(text,bytea) 15616(text,bytea,text)
+            pgp_pub_encrypt_bytea 15617(bytea,bytea) 15618(bytea,bytea,text)
+            pgp_sym_decrypt 15619(bytea,text) 15620(bytea,text,text)
+            pgp_sym_decrypt_bytea 15621(bytea,text) 15622(bytea,text,text)
+            pgp_sym_encrypt 15623(text,text) 15624(text,text,text)
+            pgp_sym_encrypt_bytea 15625(bytea,text) 15626(bytea,text,text)",
         ..Oids::NONE
     },
     ..AvailableExtension::new("pgcrypto", "1.3", "cryptographic functions")
@@ -41,14 +60,18 @@ static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("gen_random_bytes", &[T::INT4], T::BYTEA, |_, args| {
         let length = usize::try_from(int4(&args[0])?).ok().filter(|length| (1..=1024).contains(length));
-        let length = length
-            .ok_or_else(|| SqlError::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range"))?;
+        let length = length.ok_or_else(|| failure("Length not in range"))?;
         let mut bytes = vec![0; length];
         fill_randomly(&mut bytes);
         Ok(Datum::Bytea(bytes.into()))
     })
     .volatile(),
 ];
+
+/// An error of the extension: 39000.
+fn failure(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, message)
+}
 
 #[expect(clippy::disallowed_methods, reason = "these functions are random by definition")]
 fn fill_randomly(bytes: &mut [u8]) {
@@ -70,6 +93,7 @@ fn hash(algorithm: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Datum> {
     }
     Ok(match algorithm.to_ascii_lowercase().as_str() {
         "md5" => of::<md5::Md5>(key, data),
+        "ripemd160" => of::<ripemd::Ripemd160>(key, data),
         "sha1" => of::<sha1::Sha1>(key, data),
         "sha224" => of::<sha2::Sha224>(key, data),
         "sha256" => of::<sha2::Sha256>(key, data),

@@ -1,0 +1,151 @@
+//! The functions behind the syntax of SQL/XML. Only the binder calls them; no call by name reaches them.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use super::declaration::{Concatenation, Declaration};
+use super::escape::{Place, append, escape, write_value};
+use super::reader::{self, Shape};
+use super::{datum, functions, text};
+use crate::functions::framework::define::{boolean, int4, string, typed};
+use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
+use crate::{BaseType, DataType, Datum};
+
+/// A function, by its arguments. Names are XML names already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// Values of type xml.
+    Concat,
+    /// The name, the number of attributes, the name and value of each, then the content.
+    Element,
+    /// Names and values alternately.
+    Forest,
+    /// A text, and whether it must be a document.
+    Parse,
+    /// The target, and perhaps the text.
+    Instruction,
+    /// A value, its version, and perhaps STANDALONE, which is NULL for NO VALUE.
+    Root,
+    /// A value, and whether it must be a document.
+    Serialize,
+    /// A value.
+    IsDocument,
+    /// An XPath expression and a document.
+    Exists,
+    /// The value and the name of a NOT NULL column of XMLTABLE.
+    NotNull,
+}
+
+const ANY: DataType = DataType::new(BaseType::Any);
+
+type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
+
+/// A function as an immutable and as a stable one.
+const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
+    let stable = ScalarFunction { strict, ..typed(name, &[ANY], ANY, body).variadic() };
+    [ScalarFunction { volatility: Volatility::Immutable, ..stable }, stable]
+}
+
+/// In the order of [`Form`].
+static FUNCTIONS: [[ScalarFunction; 2]; 10] = [
+    both("XMLCONCAT", false, |_, args, _| concatenate(args)),
+    both("XMLELEMENT", false, element),
+    both("XMLFOREST", false, forest),
+    both("XMLPARSE", true, |_, args, _| {
+        reader::check(string(&args[0])?, Shape::document_if(boolean(&args[1])?))?;
+        datum(string(&args[0])?)
+    }),
+    both("XMLPI", false, |_, args, _| instruction(string(&args[0])?, args.get(1))),
+    both("XMLROOT", false, |_, args, _| root(args)),
+    both("XMLSERIALIZE", true, |_, args, _| {
+        if boolean(&args[1])? && !reader::is_well_formed(text(&args[0])?, Shape::Document)? {
+            return Err(SqlError::new(SqlState::new("2200L"), "not an XML document"));
+        }
+        Ok(Datum::text(text(&args[0])?))
+    }),
+    both("IS DOCUMENT", true, |_, args, _| reader::is_well_formed(text(&args[0])?, Shape::Document).map(Datum::Bool)),
+    both("XMLEXISTS", true, |context, args, _| functions::exists(context, args)),
+    both("NOT NULL", false, |_, args, _| match &args[0] {
+        Datum::Null => {
+            let message = format!("null is not allowed in column \"{}\"", string(&args[1])?);
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
+        }
+        value => Ok(value.clone()),
+    }),
+];
+
+impl Form {
+    /// The function, as a stable or an immutable one.
+    pub fn function(self, is_stable: bool) -> FunctionRef {
+        FunctionRef::builtin(&FUNCTIONS[self as usize][usize::from(is_stable)])
+    }
+}
+
+/// The values that are not NULL, one after the other.
+pub(super) fn concatenate(values: &[Datum]) -> Result<Datum> {
+    let mut all = Concatenation::default();
+    values.iter().filter(|value| !value.is_null()).try_for_each(|value| all.push(text(value)?))?;
+    all.value()
+}
+
+fn element(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let (name, content) = (string(&args[0])?, 2 + 2 * int4(&args[1])? as usize);
+    let mut out = format!("<{name}");
+    for at in (3..content).step_by(2).filter(|at| !args[*at].is_null()) {
+        let mut value = String::new();
+        write_value(context, &args[at], types[at], false, &mut value)?;
+        out.extend([" ", string(&args[at - 1])?, "=\""]);
+        escape(&value, Place::Attribute, &mut out)?;
+        out.push('"');
+    }
+    if args[content..].iter().all(Datum::is_null) {
+        return datum(&(out + "/>"));
+    }
+    out.push('>');
+    for at in (content..args.len()).filter(|at| !args[*at].is_null()) {
+        write_value(context, &args[at], types[at], true, &mut out)?;
+    }
+    out.extend(["</", name, ">"]);
+    datum(&out)
+}
+
+fn forest(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let mut out = String::new();
+    for at in (1..args.len()).step_by(2).filter(|at| !args[*at].is_null()) {
+        let name = string(&args[at - 1])?;
+        out.extend(["<", name, ">"]);
+        write_value(context, &args[at], types[at], true, &mut out)?;
+        out.extend(["</", name, ">"]);
+    }
+    if out.is_empty() { Ok(Datum::Null) } else { datum(&out) }
+}
+
+fn instruction(target: &str, content: Option<&Datum>) -> Result<Datum> {
+    let invalid =
+        |state, detail: String| SqlError::new(state, "invalid XML processing instruction").with_detail(detail);
+    if target.eq_ignore_ascii_case("xml") {
+        let detail = format!("XML processing instruction target name cannot be \"{target}\".");
+        return Err(invalid(SqlState::SYNTAX_ERROR, detail));
+    }
+    match content {
+        None => datum(&format!("<?{target}?>")),
+        Some(Datum::Null) => Ok(Datum::Null),
+        Some(content) if string(content)?.contains("?>") => {
+            Err(invalid(SqlState::new("2200T"), "XML processing instruction cannot contain \"?>\".".into()))
+        }
+        Some(content) => datum(&format!("<?{target} {}?>", string(content)?.trim_start_matches(' '))),
+    }
+}
+
+fn root(args: &[Datum]) -> Result<Datum> {
+    if args[0].is_null() {
+        return Ok(Datum::Null);
+    }
+    let (mut declaration, body) = Declaration::of_value(text(&args[0])?);
+    declaration.version = (!args[1].is_null()).then(|| string(&args[1])).transpose()?;
+    if let Some(standalone) = args.get(2) {
+        declaration.standalone = (!standalone.is_null()).then(|| boolean(standalone)).transpose()?;
+    }
+    let mut out = declaration.printed();
+    append(&mut out, body)?;
+    datum(&out)
+}
