@@ -72,7 +72,7 @@ fn values(definition: &Definition) -> String {
         Kind::Real => "number".to_owned(),
         Kind::Text => "text".to_owned(),
         Kind::Lsn => "position in the log".to_owned(),
-        Kind::Encoding => "UTF8, SQL_ASCII, or a single-byte encoding".to_owned(),
+        Kind::Encoding => "the name of an encoding".to_owned(),
         Kind::TimeZone => "time zone name, or hours".to_owned(),
         Kind::DateStyle => "ISO and MDY, DMY or YMD".to_owned(),
         Kind::SearchPath => "schema names".to_owned(),

@@ -4,6 +4,7 @@ pub(crate) mod console;
 pub(crate) mod drivers;
 pub(crate) mod dump;
 pub(crate) mod dump_views;
+pub(crate) mod large_objects;
 pub(crate) mod prompt;
 pub(crate) mod psql;
 pub(crate) mod python_drivers;

@@ -1,6 +1,6 @@
 //! Backend messages of protocol 3.0, appended to an output buffer.
 
-use alluvium_base::error::{ErrorFields, SqlError};
+use alluvium_base::error::{ErrorFields, Result, SqlError};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{Format, Notification, Severity, TransactionStatus};
 use alluvium_types::DataType;
@@ -92,10 +92,10 @@ pub fn authentication_sasl_final(out: &mut Vec<u8>, data: &str) {
 }
 
 /// ParameterStatus
-pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str) {
+pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str, encoding: Encoding) {
     message(out, b'S', |out| {
         text(out, name);
-        text(out, value);
+        text_in(encoding, out, value);
     });
 }
 
@@ -134,8 +134,16 @@ pub fn parameter_description(out: &mut Vec<u8>, types: &[DataType]) {
     });
 }
 
-/// RowDescription. `formats` as in Bind: none is all text, one is for all.
-pub fn row_description(out: &mut Vec<u8>, columns: &[OutputColumn], formats: &[Format], encoding: Encoding) {
+/// RowDescription. `formats` as in Bind: none is all text, one is for all. 22P05 for a name that the client's encoding lacks.
+pub fn row_description(
+    out: &mut Vec<u8>,
+    columns: &[OutputColumn],
+    formats: &[Format],
+    encoding: Encoding,
+) -> Result<()> {
+    if encoding.is_foreign() {
+        columns.iter().try_for_each(|column| encoding.encode(&column.name).map(drop))?;
+    }
     message(out, b'T', |out| {
         out.put_u16(u16::try_from(columns.len()).expect("the binder bounds result columns"));
         for (position, column) in columns.iter().enumerate() {
@@ -149,6 +157,16 @@ pub fn row_description(out: &mut Vec<u8>, columns: &[OutputColumn], formats: &[F
             out.put_i16(Format::of_column(formats, position) as i16);
         }
     });
+    Ok(())
+}
+
+/// Turns the one DataRow of one column that `out` has from `start` on into a FunctionCallResponse, which lacks the count of columns.
+pub fn row_to_function_result(out: &mut Vec<u8>, start: usize) -> Result<()> {
+    let [b'D', _, _, _, _, 0, 1, ..] = out[start..] else { return Err(SqlError::internal("a function has no result")) };
+    out[start] = b'V';
+    out.drain(start + 5..start + 7);
+    finish(out, start + 1);
+    Ok(())
 }
 
 /// CopyInResponse (`G`), CopyOutResponse (`H`) or CopyBothResponse (`W`) of `columns` columns.

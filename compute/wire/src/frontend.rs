@@ -63,7 +63,18 @@ pub enum Frontend<'a> {
     Flush,
     Sync,
     Terminate,
-    FunctionCall,
+    FunctionCall(FunctionCall<'a>),
+}
+
+/// A FunctionCall message.
+#[derive(Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct FunctionCall<'a> {
+    pub oid: u32,
+    /// As [`Bind::parameter_formats`].
+    pub formats: Vec<Format>,
+    pub arguments: Vec<Option<&'a [u8]>>,
+    pub result_format: Format,
 }
 
 /// A Bind message.
@@ -144,7 +155,11 @@ pub fn decode(message_type: u8, body: &[u8]) -> Result<Frontend<'_>, Malformed> 
         b'd' => return Ok(Frontend::CopyData(body)),
         b'p' => return Ok(Frontend::Password(body)),
         b'f' => Frontend::CopyFail(fields.text()?),
-        b'F' => return Ok(Frontend::FunctionCall),
+        b'F' => {
+            let (oid, formats, count) = (fields.u32()?, fields.formats()?, fields.count()?);
+            let arguments = (0..count).map(|_| fields.value()).collect::<Result<_, _>>()?;
+            Frontend::FunctionCall(FunctionCall { oid, formats, arguments, result_format: fields.format()? })
+        }
         b'c' => Frontend::CopyDone,
         b'H' => Frontend::Flush,
         b'S' => Frontend::Sync,
@@ -226,13 +241,18 @@ impl<'a> Fields<'a> {
         let count = self.count()?;
         let mut formats = Vec::with_capacity(count);
         for _ in 0..count {
-            formats.push(match self.u16()? {
-                0 => Format::Text,
-                1 => Format::Binary,
-                _ => return Err(Malformed::Invalid("unsupported format code")),
-            });
+            formats.push(self.format()?);
         }
         Ok(formats)
+    }
+
+    #[inline]
+    fn format(&mut self) -> Result<Format, Malformed> {
+        match self.u16()? {
+            0 => Ok(Format::Text),
+            1 => Ok(Format::Binary),
+            _ => Err(Malformed::Invalid("unsupported format code")),
+        }
     }
 
     fn value(&mut self) -> Result<Option<&'a [u8]>, Malformed> {

@@ -2,6 +2,9 @@
 //!
 //! Answers are held back while the next statements are point work, so that a pipeline of them costs one write. They are released,
 //! from whichever thread notices it, as soon as a statement waits or may run long.
+//!
+//! The notices of a running statement leave the same way. The connection [lends](BufferedResponses::lend) its unwritten output for that
+//! time, because the output must precede them. Without a notice it gets the output back unwritten.
 
 use std::io;
 use std::pin::Pin;
@@ -9,9 +12,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use alluvium_session::SessionContext;
+use alluvium_types::text::encoding::Encoding;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::backend;
 use super::limits::OUTPUT_FLUSH_BYTES;
 
 /// The interval at which a release is repeated while the socket is full.
@@ -29,6 +35,10 @@ struct State<S> {
     is_retrying: bool,
     /// The waker of the connection's last write that had to wait. The stream keeps only one, so a release polls with this one.
     waker: Waker,
+    /// The session and its client's encoding, while the connection has lent its output.
+    running: Option<(Arc<SessionContext>, Encoding)>,
+    /// That output. At other times it is empty, and keeps its allocation.
+    lent: Vec<u8>,
 }
 
 impl<S: AsyncWrite + Unpin> State<S> {
@@ -47,7 +57,29 @@ impl<S: AsyncWrite + Unpin> State<S> {
     /// Writes what the socket takes, and returns whether nothing is left to try. The connection's next write meets any error again.
     fn try_release(&mut self) -> bool {
         let waker = self.waker.clone();
-        !self.is_holding || self.poll_flush(&mut Context::from_waker(&waker)).is_ready()
+        // Notices stay in the session's bounded queue until the socket has taken the earlier ones. So they follow in a second round.
+        for _ in 0..2 {
+            self.hold_notices();
+            if !self.is_holding {
+                break;
+            }
+            if self.poll_flush(&mut Context::from_waker(&waker)).is_pending() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Takes over the notices of the running statement behind the lent output, if there is room.
+    fn hold_notices(&mut self) {
+        let Some((session, encoding)) = self.running.as_ref().filter(|_| self.held.len() < OUTPUT_FLUSH_BYTES) else {
+            return;
+        };
+        for notice in session.take_notices() {
+            self.held.append(&mut self.lent);
+            backend::notice(&mut self.held, notice.severity, &notice.fields, *encoding);
+            self.is_holding = true;
+        }
     }
 
     /// Passes on the outcome of one of the connection's own writes.
@@ -61,8 +93,8 @@ impl<S: AsyncWrite + Unpin> State<S> {
 
 impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     pub fn new(stream: S) -> Self {
-        let state =
-            State { stream, held: Vec::new(), is_holding: false, is_retrying: false, waker: Waker::noop().clone() };
+        let (held, lent, waker) = (Vec::new(), Vec::new(), Waker::noop().clone());
+        let state = State { stream, held, is_holding: false, is_retrying: false, waker, running: None, lent };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -75,6 +107,32 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             state.is_holding = true;
         }
         has_room
+    }
+
+    /// Takes the output, and from now on sends it with the session's next notice. `output` is left empty.
+    pub fn lend(&self, output: &mut Vec<u8>, session: &Arc<SessionContext>, encoding: Encoding) {
+        let mut state = self.0.lock();
+        std::mem::swap(&mut state.lent, output);
+        state.running = Some((session.clone(), encoding));
+    }
+
+    /// Ends [`BufferedResponses::lend`]: puts what has not been sent before the new `output`, and returns its length.
+    pub fn take_back(&self, output: &mut Vec<u8>) -> usize {
+        let mut state = self.0.lock();
+        state.running = None;
+        let lent_bytes = state.lent.len();
+        // The shorter part is copied.
+        if output.len() < lent_bytes {
+            state.lent.append(output);
+            std::mem::swap(&mut state.lent, output);
+        } else if lent_bytes > 0 {
+            output.reserve_exact(lent_bytes);
+            output.splice(..0, state.lent.drain(..));
+        }
+        if state.lent.capacity() > super::limits::IDLE_BUFFER_BYTES {
+            state.lent = Vec::new();
+        }
+        lent_bytes
     }
 
     /// Whether answers wait for a flush or a release.

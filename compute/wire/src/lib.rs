@@ -424,8 +424,9 @@ impl Front {
 
         let mut out = Vec::with_capacity(1024);
         backend::authentication_ok(&mut out);
+        let encoding = session.context().settings.lock().typed().client_encoding;
         for (name, value) in session.context().settings.lock().reports() {
-            backend::parameter_status(&mut out, name, value);
+            backend::parameter_status(&mut out, name, value, encoding);
         }
         backend::backend_key_data(&mut out, session.context().activity.process, secret);
         Ok(Some(Admitted::Session(out, session, (slot, hosted))))

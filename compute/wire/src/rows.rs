@@ -1,16 +1,11 @@
 //! Result rows as DataRow messages, written straight into the output buffer.
 
-use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
-
 use alluvium_base::error::Result;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{Format, RowSink, SessionContext};
+use alluvium_session::{Format, RowSink};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;
-use tokio::io::AsyncWrite;
 
 use super::{backend, limits};
 
@@ -18,42 +13,18 @@ use super::{backend, limits};
 pub struct Rows<'a> {
     output: &'a mut Vec<u8>,
     text: String,
-    /// The connection and its encoding, for the notices of a statement that is still running.
-    client: Option<(&'a mut (dyn AsyncWrite + Unpin), Encoding)>,
 }
 
 impl<'a> Rows<'a> {
     /// Appends to `output`.
     pub fn new(output: &'a mut Vec<u8>) -> Self {
-        Self { output, text: String::new(), client: None }
-    }
-
-    /// The same for a statement that may take long, whose notices go to `stream` while it runs.
-    pub fn with_notices(output: &'a mut Vec<u8>, stream: &'a mut (dyn AsyncWrite + Unpin), encoding: Encoding) -> Self {
-        Self { client: Some((stream, encoding)), ..Self::new(output) }
+        Self { output, text: String::new() }
     }
 }
 
 impl RowSink for Rows<'_> {
     fn pauses_before_bulk(&self) -> bool {
         true
-    }
-
-    /// Never waits. What the socket does not take stays in the buffer, and an error of the socket is met again by the next flush.
-    fn send_notices(&mut self, session: &SessionContext) {
-        let Some((stream, encoding)) = &mut self.client else { return };
-        if self.output.len() < limits::OUTPUT_FLUSH_BYTES {
-            for notice in session.take_notices() {
-                backend::notice(self.output, notice.severity, &notice.fields, *encoding);
-            }
-        }
-        let (mut stream, mut task) = (Pin::new(&mut **stream), Context::from_waker(Waker::noop()));
-        while !self.output.is_empty()
-            && let Poll::Ready(Ok(written @ 1..)) = stream.as_mut().poll_write(&mut task, self.output)
-        {
-            self.output.drain(..written);
-        }
-        let _ = stream.poll_flush(&mut task);
     }
 
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool> {
@@ -72,8 +43,7 @@ impl RowSink for Rows<'_> {
             out.put_u32(0);
             let written = match Format::of_column(formats, position) {
                 Format::Text => put_text(value, column, eval, &mut self.text, out),
-                Format::Binary => (eval.encoding.require(value))
-                    .and_then(|()| alluvium_types::binary::encode(value, column.data_type, eval, out)),
+                Format::Binary => alluvium_types::binary::encode(value, column.data_type, eval, out),
             };
             if let Err(error) = written.and_then(|()| alluvium_base::memory::check_output_row(out.len() - start)) {
                 out.truncate(start - 1);

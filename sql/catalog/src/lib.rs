@@ -169,6 +169,8 @@ pub mod class {
     pub const EXTENSION: Oid = 3079;
     /// `pg_constraint`
     pub const CONSTRAINT: Oid = 2606;
+    /// `pg_largeobject`
+    pub const LARGE_OBJECT: Oid = 2613;
     /// `pg_namespace`
     pub const SCHEMA: Oid = 2615;
 }

@@ -49,6 +49,7 @@ pub struct CatalogManager {
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
     oids: OidAllocator,
+    large_object_oids: OidAllocator,
     /// Unused values for [`super::Sequence::state`]. Their high half is an OID.
     sequence_states: Mutex<std::ops::Range<u64>>,
     sequences: Sequences,
@@ -175,6 +176,7 @@ impl CatalogManager {
         }
         Ok(Self {
             oids: OidAllocator::new(),
+            large_object_oids: OidAllocator::of_large_objects(),
             sequences: Sequences::new(),
             transactions: TransactionNumbers::default(),
             index_builds: IndexBuilds::default(),
@@ -332,6 +334,11 @@ impl CatalogManager {
             None => self.committed(POSTGRES_DATABASE_OID)?.counters(),
         };
         self.oids.allocate(&*self.store, counters)
+    }
+
+    /// A candidate for the OID of a new large object. An existing one may have it.
+    pub fn allocate_large_object_oid(&self, catalog: &Catalog) -> Result<Oid> {
+        self.large_object_oids.allocate(&*self.store, catalog.counters())
     }
 
     /// A new [`super::Sequence::state`]. Test suites restart sequences so often that an OID for each would use them up.

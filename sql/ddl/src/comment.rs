@@ -85,6 +85,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         ObjectKind::Subscription => {
             (class::SUBSCRIPTION, work.lock_standalone::<Subscription>(&name_of(object)?.name)?.oid, 0)
         }
+        ObjectKind::LargeObject => return super::security::large_object::comment(work, object, text.as_deref()),
         ObjectKind::Cast => (class::CAST, super::routines::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {
             let extension = super::databases::extension::find(work, &name_of(object)?.name)?;

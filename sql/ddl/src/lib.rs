@@ -23,6 +23,7 @@
 
 use alluvium_planner::{binder, plan};
 
+mod catalog_update;
 mod comment;
 mod constraints;
 mod databases;
@@ -61,7 +62,7 @@ use alluvium_syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
-pub use self::constraints::invalidate::invalidate_constraints;
+pub use self::catalog_update::{WritableColumn, update_catalog};
 pub use self::drop::temporary::repair_temporary_objects;
 pub use self::indexes::purge::{Purged, purge_index};
 pub use self::indexes::vector_steps::{count_pending, run_vector_step, settle_temporary_index};
@@ -70,6 +71,7 @@ pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
+pub use self::security::large_object::provide_large_objects;
 pub use self::tables::ledger::create_ledger;
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::tables::truncate::refill;
@@ -317,6 +319,9 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
         (ObjectKind::EventTrigger, _) => work.alter_standalone::<EventTrigger>(&name_of(object)?.name, action),
         (ObjectKind::Publication, _) => work.alter_standalone::<Publication>(&name_of(object)?.name, action),
         (ObjectKind::Subscription, _) => work.alter_standalone::<Subscription>(&name_of(object)?.name, action),
+        (ObjectKind::LargeObject, ast::ObjectAction::Owner(to)) => {
+            security::large_object::change_owner(work, object, to)
+        }
         (ObjectKind::Operator, _) => routines::operator::alter(work, object, action),
         (ObjectKind::Role, ast::ObjectAction::Rename(to)) => {
             security::role::rename(work, &name_of(object)?.name, &to.name)

@@ -87,6 +87,4 @@ pub trait Host {
     fn is_reported(&self, level: RaiseLevel) -> bool;
     /// Sends a message below the level of an error.
     fn notify(&self, level: RaiseLevel, message: SqlError);
-    /// Passes the waiting messages on to the client, where that is possible before its statement ends.
-    fn send_notices(&mut self);
 }

@@ -79,7 +79,7 @@ impl Interpreter<'_> {
                 _ => error,
             };
         }
-        self.report(raise.level, error).map(|()| self.host.send_notices())
+        self.report(raise.level, error)
     }
 
     pub(crate) fn reraise(&mut self) -> Result<()> {

@@ -54,12 +54,16 @@ pub struct SessionContext {
     state: Mutex<State>,
     /// With their size in bytes.
     notices: Mutex<(Vec<Notice>, usize)>,
+    /// See [`SessionContext::without_notices`].
+    discards_notices: AtomicBool,
     /// The rows of `pg_prepared_statements` and `pg_cursors`, captured when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
     /// The running calls of PL/pgSQL.
     pub(super) call_stack: alluvium_plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::cursors::open_cursors::Cursors,
+    /// The large objects that the running transaction has open.
+    pub(super) descriptors: Mutex<super::transactions::large_objects::descriptors::Descriptors>,
     /// The session as the server's usage counters know it.
     pub(super) usage: Arc<Source>,
     /// The statements that PREPARE has made, by name.
@@ -161,6 +165,7 @@ impl SessionContext {
             sql_statements: Mutex::default(),
             usage: Source::new(database, is_client, &activity.interrupt, &spill_space),
             cursors: Default::default(),
+            descriptors: Mutex::default(),
             instances: Default::default(),
             call_stack: Default::default(),
             has_exported: AtomicBool::new(false),
@@ -193,6 +198,7 @@ impl SessionContext {
             changes: Mutex::default(),
             state: Mutex::default(),
             notices: Mutex::default(),
+            discards_notices: AtomicBool::new(false),
             advisory: Mutex::default(),
         }
     }
@@ -278,6 +284,7 @@ impl SessionContext {
     pub(super) fn end_transaction(&self, commit: Option<alluvium_storage::Lsn>) -> CatalogChanges {
         let committed = commit.is_some();
         self.end_exports();
+        self.close_large_objects();
         let number = std::mem::take(&mut *self.state.lock()).transaction_number;
         if let Some(number) = number {
             self.server.catalogs.transactions().end(self.activity.process, number, commit);
@@ -293,6 +300,15 @@ impl SessionContext {
         let counts = &mut now.transactions;
         *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
         changes
+    }
+
+    /// Closes all descriptors of large objects. Only a heavy transaction has any.
+    #[inline]
+    pub(super) fn close_large_objects(&self) {
+        if self.is_heavy() {
+            let mut descriptors = std::mem::take(&mut *self.descriptors.lock());
+            descriptors.rollback_to(0);
+        }
     }
 
     /// Keeps or undoes the settings of a transaction, or of a group of statements that needed none.
@@ -524,12 +540,20 @@ impl SessionContext {
         level >= self.settings.lock().typed().client_min_messages
     }
 
-    /// Keeps a notice for the client, if its severity is asked for.
+    /// Sends a notice to the client, if its severity is asked for.
     pub fn notify(&self, severity: Severity, notice: SqlError) {
         if !self.is_sent(severity) {
             return;
         }
         self.interrupt.suspension.forbid();
+        if !self.discards_notices.load(Ordering::Relaxed) {
+            self.queue_notice(severity, &notice);
+            // The connection then sends what it has for the client, this notice included.
+            self.interrupt.announce_wait();
+        }
+    }
+
+    fn queue_notice(&self, severity: Severity, notice: &SqlError) {
         let (notices, bytes) = &mut *self.notices.lock();
         if *bytes >= MAX_NOTICE_BYTES {
             return;
@@ -547,9 +571,9 @@ impl SessionContext {
 
     /// Runs work that the client has not asked for, and discards its notices.
     pub(crate) fn without_notices<T>(&self, work: impl FnOnce() -> T) -> T {
-        let earlier = std::mem::take(&mut *self.notices.lock());
+        let earlier = self.discards_notices.swap(true, Ordering::Relaxed);
         let result = work();
-        *self.notices.lock() = earlier;
+        self.discards_notices.store(earlier, Ordering::Relaxed);
         result
     }
 

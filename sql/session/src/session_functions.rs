@@ -18,6 +18,7 @@ use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation, TableAnalyses,
 };
+use alluvium_types::functions::system::large_object::is_large_object_function;
 use alluvium_types::functions::system::replication::{ReplicationFunction, SlotEntry};
 use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
@@ -212,6 +213,10 @@ impl SessionFunctions for SessionContext {
                 let array = Array::one_dimensional(DataType::INT4, self.blockers_of(*process));
                 Ok(Datum::Array(Arc::new(array)))
             }
+            (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) if &**class == "pg_largeobject" => {
+                self.large_object_comment(*oid)
+            }
+            _ if is_large_object_function(function) => self.call_large_object_function(function, args, context),
             _ => match self.advisory(function, args)? {
                 Some(answer) => Ok(answer),
                 None => {
@@ -441,7 +446,7 @@ impl SessionContext {
     }
 
     /// 25006 in a read-only transaction.
-    fn require_writable(&self, function: &str) -> Result<()> {
+    pub(crate) fn require_writable(&self, function: &str) -> Result<()> {
         if !self.transaction().is_some_and(|transaction| transaction.options().read_only) {
             return Ok(());
         }

@@ -228,6 +228,12 @@ const OWN: &[Definition] = &[
         "auto",
         "Whether statements with parameters use custom plans: when they are cheaper, never, or always.",
     ),
+    superuser(user(
+        "lo_compat_privileges",
+        Kind::Bool,
+        "off",
+        "Lets every role read, write and delete every large object.",
+    )),
     user("plpgsql.check_asserts", Kind::Bool, "on", "Whether ASSERT tests its condition."),
     user("plpgsql.extra_errors", Kind::Text, "none", "The extra checks of PL/pgSQL that raise an error."),
     user("plpgsql.extra_warnings", Kind::Text, "none", "The extra checks of PL/pgSQL that send a warning."),

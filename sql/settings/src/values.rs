@@ -119,7 +119,8 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::Text => value.to_owned(),
         Kind::Encoding => {
             // A driver may send `'utf-8'`, quotes and all.
-            let (encoding, name) = Encoding::find(value).ok_or_else(|| invalid(definition, value))?;
+            let (encoding, name) =
+                Encoding::find(value).ok_or_else(|| Encoding::refusal(value, invalid(definition, value)))?;
             let apply: Apply = Box::new(move |typed| typed.client_encoding = encoding);
             return Ok((name.to_owned(), Some(apply)));
         }

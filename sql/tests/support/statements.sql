@@ -707,6 +707,17 @@ SELECT sort('{2,1}') | 3, '{1,2}' @@ '1&!3'::query_int;
 CREATE EXTENSION tablefunc;
 SELECT * FROM crosstab('SELECT item_id, day, quantity FROM sale ORDER BY 1, 2') AS t (item int, first int, second int);
 
+= Large objects, and the extension lo
+SELECT lo_from_bytea(4711, 'abc');
+GRANT SELECT ON LARGE OBJECT 4711 TO PUBLIC;
+SELECT lo_get(4711), lo_unlink(4711);
+CREATE EXTENSION lo;
+
+= The extension bloom
+CREATE EXTENSION bloom;
+CREATE TABLE signed (a int, b text);
+CREATE INDEX ON signed USING bloom (a, b) WITH (length = 80, col1 = 2);
+
 = Geometric types
 SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)', polygon(circle '<(0,0),1>') @> point '(0,0)';
 

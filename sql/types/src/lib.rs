@@ -23,7 +23,7 @@
 //!   need no checks.
 //! - Text is UTF-8, and a `Datum` orders it by its bytes. Another collation is an ICU4X sort key that carries its text
 //!   (`sql/types/src/collation/`). Single-byte client encodings are converted on input and output
-//!   (`sql/types/src/text/encoding.rs`).
+//!   (`sql/types/src/text/encoding/mod.rs`).
 //! - A cast has one volatility (`sql/types/src/cast/volatility.rs`), which folding, inlining and the checks of index
 //!   expressions share.
 //! - **Absent:** the catalog and the syntax tree.

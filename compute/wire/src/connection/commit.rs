@@ -11,11 +11,11 @@ use crate::client_gone;
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Commits an implicit transaction and awaits it.
     pub(super) async fn end_group(&mut self) -> Result<()> {
-        let session = &mut self.session;
-        if session.has_implicit_transaction() {
-            self.hooks.run(SchedulingClass::of(session.commit_is_quick()), || session.end_statement_group())?;
+        if self.session.has_implicit_transaction() {
+            let class = SchedulingClass::of(self.session.commit_is_quick());
+            self.run_with_notices(class, |session, _| session.end_statement_group()).0?;
         } else {
-            session.end_statement_group()?;
+            self.session.end_statement_group()?;
         }
         self.await_commit().await
     }

@@ -12,14 +12,16 @@ use crate::{backend, limits};
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Messages while COPY FROM STDIN takes data.
     pub(super) async fn handle_copy(&mut self, message: Frontend<'_>, simple: bool) -> Result<(), End> {
-        let session = &mut self.session;
         let result = match message {
             Frontend::CopyData(_) => unreachable!("taken by `take_copy_data`"),
-            Frontend::CopyDone => self
-                .hooks
-                .run(SchedulingClass::Normal, || self.hooks.interrupt.check().and_then(|()| session.copy_done()))
-                .map(Some),
-            Frontend::CopyFail(reason) => Err(session.copy_fail(reason)),
+            Frontend::CopyDone => {
+                let done = self.run_with_notices(SchedulingClass::Normal, |session, _| {
+                    session.context().interrupt.check()?;
+                    session.copy_done()
+                });
+                done.0.map(Some)
+            }
+            Frontend::CopyFail(reason) => Err(self.session.copy_fail(reason)),
             // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
             Frontend::Flush | Frontend::Sync => return Ok(()),
             Frontend::Terminate => return Err(End::Closed),
@@ -45,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    fn copy_failed(&mut self, error: &SqlError, simple: bool) -> Result<(), End> {
+    pub(super) fn copy_failed(&mut self, error: &SqlError, simple: bool) -> Result<(), End> {
         self.script.clear();
         self.tell_error(error)?;
         self.session.statement_failed();
@@ -60,16 +62,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// All CopyData messages that have arrived, in one blocking section: clients may send a message a row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
-        let (session, input) = (&mut self.session, &mut self.input);
-        let taken = self.hooks.run(SchedulingClass::Normal, || {
+        let mut input = std::mem::take(&mut self.input);
+        let (taken, _) = self.run_with_notices(SchedulingClass::Normal, |session, _| {
             // Another message, one that is still arriving, or a bad one: the next round looks at it.
-            while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(input) {
-                self.hooks.interrupt.check()?;
+            while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(&input) {
+                session.context().interrupt.check()?;
                 session.copy_data(&input[5..5 + body_bytes])?;
                 input.advance(5 + body_bytes);
             }
             Ok(())
         });
+        self.input = input;
         if self.input.is_empty() && self.input.capacity() > 4 * limits::COPY_READ_BYTES {
             self.input = BytesMut::new();
         }
@@ -83,14 +86,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn copy_out(&mut self) -> Result<String> {
         loop {
             let class = self.session.bulk_scheduling_class();
-            let (session, output) = (&mut self.session, &mut self.output);
-            let tag = self.hooks.run(class, || {
+            let (tag, _) = self.run_with_notices(class, |session, output| {
                 session.copy_out(&mut |line: &[u8]| {
                     backend::message(output, b'd', |out| out.extend_from_slice(line));
                     output.len() < limits::OUTPUT_FLUSH_BYTES
                 })
-            })?;
-            if let Some(tag) = tag {
+            });
+            if let Some(tag) = tag? {
                 backend::copy_done(&mut self.output);
                 self.await_commit().await?;
                 return Ok(tag);

@@ -40,6 +40,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
+    /// Whether the output must be written before another statement adds to it. A statement counts only its own.
+    #[inline]
+    pub(super) fn is_output_full(&self) -> bool {
+        self.output.len() >= limits::OUTPUT_FLUSH_BYTES
+    }
+
     /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
     pub(super) async fn flush_rows(&mut self) -> Result<()> {
         let interrupt = self.session.context().interrupt.clone();

@@ -12,6 +12,8 @@
 mod commit;
 mod copy;
 mod flush;
+mod function_call;
+mod notices;
 mod reload;
 mod replication;
 mod restart;
@@ -183,7 +185,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 Ok(message) => self.handle(message).await,
                 Err(malformed) => Err(End::Fatal(malformed_error(&malformed))),
             },
-            Err(error) => Err(End::Fatal(error)),
+            Err(error) => self.refuse_message(message_type, error),
         };
         frame.advance(5 + body_bytes);
         if frame.is_empty() && frame.capacity() > limits::IDLE_BUFFER_BYTES {
@@ -242,12 +244,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.input.advance(passed);
             left -= passed;
         }
+        let text = format!("value of {value_bytes} bytes exceeds the limit of {MAX_ROW_BYTES} bytes");
+        self.refuse_message(b'B', SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))
+    }
+
+    /// Fails the statement of a message that cannot be read.
+    fn refuse_message(&mut self, message_type: u8, error: SqlError) -> Result<(), End> {
         match self.mode {
             Mode::SkipToSync => Ok(()),
+            Mode::CopyIn { simple, .. } if message_type == b'f' => self.copy_failed(&error, simple),
             Mode::CopyIn { .. } => Err(End::Fatal(violation("unexpected message type during COPY from stdin"))),
+            // Left over from a COPY that failed.
+            Mode::Ready if message_type == b'f' => Ok(()),
+            Mode::Ready if message_type == b'Q' => self.after_statement(Err(error)),
             Mode::Ready => {
-                let text = format!("value of {value_bytes} bytes exceeds the limit of {MAX_ROW_BYTES} bytes");
-                self.tell_error(&SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))?;
+                self.tell_error(&error)?;
                 self.session.statement_failed();
                 self.mode = Mode::SkipToSync;
                 Ok(())
@@ -337,12 +348,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             // Left over from a COPY that failed.
             Frontend::CopyData(_) | Frontend::CopyDone | Frontend::CopyFail(_) => Ok(()),
             Frontend::Password(_) => Err(End::Fatal(violation("unexpected password message"))),
-            Frontend::FunctionCall => {
-                self.tell_error(&SqlError::unsupported("the function call protocol"))?;
-                self.session.statement_failed();
-                self.ready();
-                Ok(())
-            }
+            Frontend::FunctionCall(call) => Box::pin(self.call_function(call)).await,
             extended => {
                 if let Err(error) = self.extended(extended).await {
                     self.tell_error(&error)?;
@@ -382,13 +388,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 let described = self.session.describe_statement(name)?;
                 backend::parameter_description(&mut self.output, &described.parameters);
                 match &described.columns {
-                    Some(columns) => backend::row_description(&mut self.output, columns, &[], self.encoding),
+                    Some(columns) => backend::row_description(&mut self.output, columns, &[], self.encoding)?,
                     None => backend::no_data(&mut self.output),
                 }
             }
             Frontend::Describe { target: Target::Portal, name } => match self.session.describe_portal(name)? {
                 Some((columns, formats)) => {
-                    backend::row_description(&mut self.output, &columns, &formats, self.encoding)
+                    backend::row_description(&mut self.output, &columns, &formats, self.encoding)?
                 }
                 None => backend::no_data(&mut self.output),
             },
@@ -405,19 +411,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.session.begin_request(Request::Execute(portal));
                 let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
                 let timer = self.statement_timer();
+                if self.is_output_full() {
+                    self.flush_rows().await?;
+                }
                 loop {
                     let class = self.session.scheduling_class(portal);
-                    let before = self.output.len();
-                    let (session, output) = (&mut self.session, &mut self.output);
-                    let (stream, encoding) = (&mut self.stream, self.encoding);
-                    let fetched = self.hooks.run(class, || match class {
-                        SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
-                        _ => session
-                            .fetch(portal, &mut limit, &mut Rows::with_notices(output, stream, encoding))
-                            .map(Some),
+                    let mut before = 0;
+                    let (fetched, earlier) = self.run_with_notices(class, |session, output| {
+                        before = output.len();
+                        match class {
+                            SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
+                            _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
+                        }
                     });
                     let Ok(Some(fetched)) = fetched else {
-                        self.prepare_restart(fetched.err(), before).await?;
+                        self.prepare_restart(fetched.err(), earlier + before).await?;
                         continue;
                     };
                     match fetched {
@@ -465,8 +473,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let timer = self.statement_timer();
         match self.run_repeated(text).await {
             Ok(Some(columns)) => {
-                if let Some(columns) = columns {
-                    backend::row_description(&mut self.output, &columns, self.session.simple_formats(), self.encoding);
+                if let Some(columns) = columns
+                    && let Err(error) = backend::row_description(
+                        &mut self.output,
+                        &columns,
+                        self.session.simple_formats(),
+                        self.encoding,
+                    )
+                {
+                    return self.after_statement(Err(error));
                 }
                 let done = self.run_scripted(None).await;
                 return self.after_statement(done);
@@ -526,29 +541,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
         let timer = self.statement_timer();
         let mut is_started = statement.is_none();
+        if self.is_output_full() {
+            self.flush_rows().await?;
+        }
         loop {
             let class = if is_started { self.session.simple_scheduling_class() } else { SchedulingClass::Normal };
-            let mut before = self.output.len();
-            let (session, output, encoding) = (&mut self.session, &mut self.output, self.encoding);
-            let (statement, stream) = (statement.take(), &mut self.stream);
-            let fetched = self.hooks.run(class, || {
+            let (statement, encoding, mut before) = (statement.take(), self.encoding, 0);
+            let (fetched, earlier) = self.run_with_notices(class, |session, output| {
+                before = output.len();
                 if !is_started {
                     let columns = match statement {
                         Some(statement) => session.run_statement(statement)?,
                         None => session.resume_statement()?,
                     };
                     if let Some(columns) = columns {
-                        backend::row_description(output, &columns, session.simple_formats(), encoding);
+                        backend::row_description(output, &columns, session.simple_formats(), encoding)?;
                     }
                     (is_started, before) = (true, output.len());
                 }
                 match class {
                     SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
-                    _ => session.fetch_simple(&mut Rows::with_notices(output, stream, encoding)).map(Some),
+                    _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
                 }
             });
             let Ok(Some(fetched)) = fetched else {
-                self.prepare_restart(fetched.err(), before).await?;
+                self.prepare_restart(fetched.err(), earlier + before).await?;
                 continue;
             };
             match fetched {
@@ -589,6 +606,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     fn complete(&mut self, tag: &str) {
         self.tell_notices();
         backend::command_complete(&mut self.output, tag);
+        if matches!(tag, "SET" | "RESET") {
+            self.encoding = self.session.context().settings.lock().typed().client_encoding;
+        }
     }
 
     fn tell_notices(&mut self) {
@@ -637,12 +657,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             {
                 tracing::warn!(%error, "cannot set the TCP options of a client's connection");
             }
-            if settings.has_changed_reports() {
-                self.encoding = settings.typed().client_encoding;
-                settings.take_changed_reports()
-            } else {
-                Vec::new()
-            }
+            self.encoding = settings.typed().client_encoding;
+            if settings.has_changed_reports() { settings.take_changed_reports() } else { Vec::new() }
         };
         let status = self.session.transaction_status();
         context.activity.now.lock().state = match status {
@@ -651,7 +667,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             TransactionStatus::Failed => ActivityState::IdleInTransactionAborted,
         };
         for (name, value) in changed {
-            backend::parameter_status(&mut self.output, name, &value);
+            backend::parameter_status(&mut self.output, name, &value, self.encoding);
         }
         self.tell_notifications();
         backend::ready_for_query(&mut self.output, status);

@@ -10,7 +10,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Reloads the session's settings, if that is due. It precedes the statement's timer and its entry in the log, which read them.
     #[inline]
     pub(super) fn reload_settings(&mut self, message: &Frontend<'_>) -> Result<(), End> {
-        if !matches!(message, Frontend::Query(_) | Frontend::Parse { .. } | Frontend::Bind(_)) {
+        if !matches!(
+            message,
+            Frontend::Query(_) | Frontend::Parse { .. } | Frontend::Bind(_) | Frontend::FunctionCall(_)
+        ) {
             return Ok(());
         }
         let Some(class) = self.session.due_reload() else { return Ok(()) };

@@ -54,7 +54,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         match reply {
             ReplicationReply::Complete { tag, columns, row } => {
                 if !columns.is_empty() {
-                    backend::row_description(&mut self.output, &columns, &[], self.encoding);
+                    backend::row_description(&mut self.output, &columns, &[], self.encoding)?;
                     Rows::new(&mut self.output).row(&row, &columns, &[], &self.session.context().eval_context())?;
                 }
                 self.complete(tag);

@@ -163,7 +163,7 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
     match index.map_or(IndexMethod::BTree, |index| index.method) {
         IndexMethod::BTree | IndexMethod::Brin => &btree::BTree,
         IndexMethod::Hash => &hash::Hash,
-        IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist => &inverted::Inverted,
+        IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist | IndexMethod::Bloom => &inverted::Inverted,
         IndexMethod::Hnsw | IndexMethod::Ivfflat => &vector::Vector,
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_types::functions::Intrinsic;
+use alluvium_types::functions::extensions::indexes::bloom;
 use alluvium_types::functions::extensions::vector::{self, Metric};
 use alluvium_types::{BaseType, DataType, Datum};
 
@@ -62,7 +63,10 @@ impl IndexMethod {
 
     /// The extension that it belongs to.
     pub fn extension(self) -> Option<&'static str> {
-        self.is_vector().then_some(vector::EXTENSION.name)
+        match self {
+            Self::Bloom => Some(bloom::EXTENSION.name),
+            _ => self.is_vector().then_some(vector::EXTENSION.name),
+        }
     }
 }
 

@@ -395,12 +395,23 @@ pub enum IndexMethod {
     Hnsw,
     /// The same structure, with other settings.
     Ivfflat,
+    /// Inverted, with each value as a term. It has no signatures.
+    Bloom,
 }
 
 impl IndexMethod {
     /// All methods.
-    pub const ALL: [Self; 8] =
-        [Self::BTree, Self::Hash, Self::Gist, Self::Gin, Self::SpGist, Self::Brin, Self::Hnsw, Self::Ivfflat];
+    pub const ALL: [Self; 9] = [
+        Self::BTree,
+        Self::Hash,
+        Self::Gist,
+        Self::Gin,
+        Self::SpGist,
+        Self::Brin,
+        Self::Hnsw,
+        Self::Ivfflat,
+        Self::Bloom,
+    ];
 
     /// Its name in `pg_am`.
     pub fn name(self) -> &'static str {
@@ -413,6 +424,7 @@ impl IndexMethod {
             Self::SpGist => "spgist",
             Self::Hnsw => "hnsw",
             Self::Ivfflat => "ivfflat",
+            Self::Bloom => "bloom",
         }
     }
 }

@@ -9,30 +9,38 @@ use parking_lot::Mutex;
 use crate::temporary::TEMPORARY_OIDS;
 use crate::{FIRST_USER_OID, Oid};
 
-/// Key of the next OID not yet reserved, in the counters tree.
-const OID_KEY: &[u8] = b"oid";
 /// OIDs reserved at once. A crash loses at most these.
 const BLOCK: Oid = 64;
 
-/// The OID counter of a store.
+/// An OID counter of a store.
 pub(crate) struct OidAllocator {
+    /// The key of the next OID not yet reserved, in the counters tree.
+    key: &'static [u8],
+    /// Whether it begins again when the OIDs are used up.
+    wraps: bool,
     /// Reserved and not yet handed out.
     block: Mutex<std::ops::Range<Oid>>,
 }
 
 impl OidAllocator {
+    /// That of the catalog's objects.
     pub fn new() -> Self {
-        Self { block: Mutex::new(0..0) }
+        Self { key: b"oid", wraps: false, block: Mutex::new(0..0) }
     }
 
-    /// The next OID. It is never given out twice: the reservation is written before, and whatever uses the
+    /// That of large objects, which may be created as often as rows and must not use up the catalog's OIDs.
+    pub fn of_large_objects() -> Self {
+        Self { key: b"large object", wraps: true, ..Self::new() }
+    }
+
+    /// The next OID. Until the counter wraps it is not given out twice: the reservation is written before, and whatever uses the
     /// OID commits after it in the log.
     pub fn allocate(&self, store: &dyn Store, counters: TreeId) -> Result<Oid> {
         let mut block = self.block.lock();
         if let Some(oid) = block.next() {
             return Ok(oid);
         }
-        let first = match store.get_newest(counters, OID_KEY)? {
+        let first = match store.get_newest(counters, self.key)? {
             None => FIRST_USER_OID,
             Some(value) => {
                 let bytes = value[..].try_into();
@@ -40,11 +48,31 @@ impl OidAllocator {
                 Oid::from_be_bytes(bytes.map_err(damaged)?)
             }
         };
+        let first = if self.wraps && first > TEMPORARY_OIDS.start - BLOCK { FIRST_USER_OID } else { first };
         let end = first.checked_add(BLOCK).filter(|end| *end <= TEMPORARY_OIDS.start).ok_or_else(|| {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all object identifiers (OIDs) have been used")
         })?;
-        store.put_immediate(counters, OID_KEY, Bytes::copy_from_slice(&end.to_be_bytes()))?;
+        store.put_immediate(counters, self.key, Bytes::copy_from_slice(&end.to_be_bytes()))?;
         *block = first + 1..end;
         Ok(first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::testing::MemoryStore;
+
+    use super::*;
+
+    #[test]
+    fn only_the_counter_of_large_objects_wraps() {
+        let store = MemoryStore::default();
+        let (tree, end) = (store.catalog_tree(), Bytes::copy_from_slice(&TEMPORARY_OIDS.start.to_be_bytes()));
+        let next = |counter: OidAllocator| {
+            store.put_immediate(tree, counter.key, end.clone()).unwrap();
+            counter.allocate(&store, tree).map_err(|error| error.state())
+        };
+        assert_eq!(next(OidAllocator::of_large_objects()), Ok(FIRST_USER_OID));
+        assert_eq!(next(OidAllocator::new()), Err(SqlState::PROGRAM_LIMIT_EXCEEDED));
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod counter;
 pub(crate) mod datum_codec;
+pub mod large_object;
 pub mod ledger;
 mod number_block;
 pub mod object;

@@ -55,12 +55,13 @@ pub enum ObjectKind {
     Subscription = 52,
     StoreAcl = 60,
     SystemSettings = 61,
+    LargeObjects = 62,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 22] = {
+    const ALL: [ObjectKind; 23] = {
         use ObjectKind::*;
         [
             Counters,
@@ -85,6 +86,7 @@ impl ObjectKind {
             EventTrigger,
             StoreAcl,
             SystemSettings,
+            LargeObjects,
         ]
     };
 }
@@ -166,6 +168,8 @@ pub enum Object {
     EventTrigger(crate::EventTrigger),
     StoreAcl(crate::StoreAcl),
     SystemSettings(crate::SystemSettings),
+    /// The tree of a database's large objects.
+    LargeObjects(TreeId),
 }
 
 impl Object {
@@ -193,6 +197,7 @@ impl Object {
             Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
             Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
             Object::SystemSettings(_) => ObjectKey::new(ObjectKind::SystemSettings, 0, 0),
+            Object::LargeObjects(_) => ObjectKey::new(ObjectKind::LargeObjects, database, 0),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
     }
@@ -200,7 +205,7 @@ impl Object {
     /// Its value.
     pub fn encode(&self) -> Result<Bytes> {
         let body = match self {
-            Object::Counters(tree) => serde_json::to_vec(&tree.0.0),
+            Object::Counters(tree) | Object::LargeObjects(tree) => serde_json::to_vec(&tree.0.0),
             Object::Database(object) => serde_json::to_vec(object),
             Object::Role(object) => serde_json::to_vec(object),
             Object::Schema(object) => serde_json::to_vec(object),
@@ -282,6 +287,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
         ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
         ObjectKind::SystemSettings => Object::SystemSettings(parse(key, body)?),
+        ObjectKind::LargeObjects => Object::LargeObjects(TreeId(PageNo(parse(key, body)?))),
         ObjectKind::Cast => Object::Cast(parse(key, body)?),
     })
 }

@@ -44,6 +44,9 @@ pub struct TableMarks {
     /// The names of NOT ENFORCED constraints, of which nothing else is kept.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unenforced: Vec<String>,
+    /// The indexes whose `indisready` has been set to false. They are maintained and used all the same.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unready: Vec<Oid>,
 }
 
 /// The columns that identify a row for logical replication.

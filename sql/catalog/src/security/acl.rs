@@ -94,6 +94,7 @@ pub enum Securable {
     Type,
     /// Named stores.
     Store,
+    LargeObject,
 }
 
 impl Securable {
@@ -112,6 +113,7 @@ impl Securable {
             Self::Schema => Privileges::of(&[Usage, Create]),
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
             Self::Function => Privileges::of(&[Execute]),
+            Self::LargeObject => Privileges::of(&[Select, Update]),
             Self::Type | Self::Store => Privileges::of(&[Usage]),
         }
     }
@@ -137,6 +139,7 @@ impl Securable {
             Self::Function => "function",
             Self::Type => "type",
             Self::Store => "store",
+            Self::LargeObject => "large object",
         }
     }
 }

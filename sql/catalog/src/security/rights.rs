@@ -123,7 +123,7 @@ impl Catalog {
 /// Privilege checks.
 impl Catalog {
     /// Whether a list gives a privilege to a role.
-    pub(super) fn allows(
+    pub(crate) fn allows(
         &self,
         role: Oid,
         kind: Securable,

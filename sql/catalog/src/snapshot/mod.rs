@@ -55,6 +55,7 @@ pub struct Catalog {
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
     store_acls: SharedMap<Oid, Arc<StoreAcl>>,
     system_settings: Arc<crate::SystemSettings>,
+    large_objects: Option<TreeId>,
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
     event_triggers: SharedMap<Oid, Arc<EventTrigger>>,
     pub(crate) routines: super::routines::routine::Routines,
@@ -146,6 +147,11 @@ impl Catalog {
     /// The values of ALTER SYSTEM.
     pub fn system_settings(&self) -> &crate::SystemSettings {
         &self.system_settings
+    }
+
+    /// The tree of the database's [large objects](crate::persistence::large_object). It is created with the first one.
+    pub fn large_objects(&self) -> Option<TreeId> {
+        self.large_objects
     }
 
     /// The tree of the OID counter and the sequences' current values.
@@ -263,6 +269,7 @@ impl Catalog {
             }
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
             Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
+            Object::LargeObjects(tree) => self.large_objects = Some(tree),
             Object::SystemSettings(settings) => self.system_settings = Arc::new(settings),
             Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
             Object::PublicationMember(member) => {
@@ -343,6 +350,7 @@ impl Catalog {
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Publication => _ = self.publications.remove(&oid),
             ObjectKind::StoreAcl => _ = self.store_acls.remove(&oid),
+            ObjectKind::LargeObjects => self.large_objects = None,
             ObjectKind::SystemSettings => self.system_settings = Arc::default(),
             ObjectKind::Subscription => _ = self.subscriptions.remove(&oid),
             ObjectKind::PublicationMember => {

@@ -33,9 +33,6 @@ system_views! { "pg_catalog"
     1214 pg_shdepend = empty {
         dbid: OID, classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, deptype: INTERNAL_CHAR
     }
-    2995 pg_largeobject_metadata = empty {
-        oid: OID, lomowner: OID, lomacl: TEXT_ARRAY
-    }
     12023 pg_rules = empty {
         schemaname: NAME, tablename: NAME, rulename: NAME, definition: TEXT
     }
@@ -47,9 +44,6 @@ system_views! { "pg_catalog"
     }
     12118 pg_ident_file_mappings = empty {
         line_number: INT4, map_name: TEXT, sys_name: TEXT, pg_username: TEXT, error: TEXT
-    }
-    2613 pg_largeobject = empty {
-        loid: OID, pageno: INT4, data: BYTEA
     }
     6243 pg_parameter_acl = empty {
         oid: OID, parname: TEXT, paracl: TEXT_ARRAY

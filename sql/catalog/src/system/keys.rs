@@ -62,6 +62,8 @@ const TYPES: Owners = (&[ObjectKind::Table, ObjectKind::View, ObjectKind::Type],
 const CUSTOM_TYPES: Owners = (&[ObjectKind::Type], 0);
 const FUNCTIONS: Owners = (&[ObjectKind::Function], 2500);
 const COLLATIONS: Owners = (&[ObjectKind::Collation], 800);
+/// The catalog does not count them.
+const LARGE_OBJECTS: Owners = (&[], 0);
 const SCHEMAS: Owners = (&[ObjectKind::Schema], 2);
 
 /// The least estimate for a view without built-in owners. A plan that was made for an empty database is kept while that grows.
@@ -95,6 +97,8 @@ fn profile(view: &str) -> Option<Profile> {
         "pg_sequence" => of(SEQUENCES, 1.0, &[("seqrelid", Unique)]),
         "pg_rewrite" => of(TABLES_AND_VIEWS, 0.2, &[("oid", Unique), ("ev_class", Unique)]),
         "pg_description" => of(TABLES, 2.0, &[("objoid", Owner)]),
+        "pg_largeobject" => of(LARGE_OBJECTS, 10.0, &[("loid", Owner)]),
+        "pg_largeobject_metadata" => of(LARGE_OBJECTS, 1.0, &[("oid", Unique)]),
         "pg_depend" => of(RELATIONS, 8.0, &[("objid", Unique), ("refobjid", Referenced)]),
         "pg_inherits" => of(TABLES, 0.5, &[("inhrelid", Unique), ("inhparent", Referenced)]),
         "pg_partitioned_table" => of(TABLES, 0.1, &[("partrelid", Unique)]),

@@ -1,6 +1,6 @@
 //! `pg_catalog` and `information_schema`: relations computed from a [`Catalog`] when they are scanned.
 //!
-//! Nothing of them is stored. Each relation is a [`SystemView`]: its columns, with Postgres 15's names and
+//! Nothing of them is stored, except for the two of large objects. Each relation is a [`SystemView`]: its columns, with Postgres 15's names and
 //! types, and a function from a [`SystemContext`] to rows.
 
 mod cluster;
@@ -11,14 +11,14 @@ mod extensions;
 pub(crate) mod information_schema;
 mod inheritance;
 mod keys;
+mod large_objects;
 mod listings;
 mod operator_classes;
-mod policies;
-mod privileges;
 mod relations;
 mod replication;
 mod routines;
 mod rows;
+mod security;
 mod statistics;
 pub(crate) mod text_search;
 mod triggers;
@@ -26,15 +26,17 @@ mod types;
 mod wanted;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::Store;
+use alluvium_base::store::{Statement, Store};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
+pub use large_objects::RowStream;
 pub use relations::{SEQUENCE_COLUMNS, derived_oid};
 pub use routines::{
-    JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name, function_signature,
+    DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
+    function_signature,
 };
 pub(super) use routines::{builtin_operator, extension_function, function_arguments, function_result};
 pub(super) use rows::text_array_or_null;
@@ -99,6 +101,8 @@ pub struct SystemContext<'a> {
     pub catalog: &'a Catalog,
     /// The engine.
     pub store: &'a dyn Store,
+    /// The statement through which large objects are read. Without one they are left out.
+    pub statement: Option<&'a Statement>,
     /// The statement's evaluation context; [`alluvium_types::functions::SessionFunctions::system_information`] of its
     /// session answers what is not in the catalog.
     pub eval: &'a EvalContext,
@@ -152,8 +156,9 @@ static VIEWS: &[&[SystemView]] = &[
     operator_classes::VIEWS,
     text_search::VIEWS,
     listings::VIEWS,
-    privileges::VIEWS,
-    policies::VIEWS,
+    security::privileges::VIEWS,
+    security::policies::VIEWS,
+    large_objects::VIEWS,
     replication::definitions::VIEWS,
     replication::subscriptions::VIEWS,
     replication::slots::VIEWS,

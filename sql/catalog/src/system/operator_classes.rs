@@ -143,7 +143,7 @@ impl IndexMethod {
             Self::Gin => 2742,
             Self::SpGist => 4000,
             Self::Brin => 3580,
-            Self::Hnsw | Self::Ivfflat => {
+            Self::Hnsw | Self::Ivfflat | Self::Bloom => {
                 let mut methods = EXTENSIONS.iter().flat_map(|extension| extension.access_methods);
                 methods.find(|(name, _)| *name == self.name()).expect("an extension has the method").1
             }
@@ -162,7 +162,7 @@ fn pg_am(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             IndexMethod::Gin => 333,
             IndexMethod::SpGist => 334,
             IndexMethod::Brin => 335,
-            IndexMethod::Hnsw | IndexMethod::Ivfflat => 0,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat | IndexMethod::Bloom => 0,
         };
         row!(rows, oid: method.oid(), amname: method.name(), amhandler: handler, amtype: "i");
     }

@@ -404,7 +404,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
                 indisclustered: table.marks.clustered == Some(index.oid()),
                 indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid,
-                indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked()),
+                indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked())
+                    && !table.marks.unready.contains(&index.oid()),
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value() && !index.is_prefix(at)) {
@@ -553,7 +554,7 @@ fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (class, object, sub, text) in context.comments().filter(|(class, ..)| !is_shared(*class)) {
         row!(rows, objoid: object, classoid: class, objsubid: sub, description: text);
     }
-    Ok(())
+    super::large_objects::add_descriptions(context, rows)
 }
 
 fn pg_shdescription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

@@ -25,6 +25,11 @@ pub struct Wanted {
 }
 
 impl Wanted {
+    /// The OIDs, ascending.
+    pub(super) fn oids(&self) -> impl Iterator<Item = Oid> {
+        self.oids.iter().copied()
+    }
+
     /// Adds the owners of the rows that have a value in a key column. False: they may be any.
     #[must_use]
     pub fn add(&mut self, catalog: &Catalog, kind: KeyKind, value: &Datum) -> bool {

@@ -23,7 +23,7 @@ impl DdlTransaction<'_> {
     ) -> Result<()> {
         let method = self.index_method(written.method.as_ref())?;
         let refused = match method {
-            IndexMethod::Gin | IndexMethod::Brin | IndexMethod::Hnsw | IndexMethod::Ivfflat => {
+            IndexMethod::Gin | IndexMethod::Brin | IndexMethod::Hnsw | IndexMethod::Ivfflat | IndexMethod::Bloom => {
                 Some("exclusion constraints")
             }
             IndexMethod::Hash | IndexMethod::SpGist if written.elements.len() > 1 => Some("multicolumn indexes"),

@@ -3,7 +3,6 @@
 pub(crate) mod constraint;
 pub(crate) mod exclusion;
 pub(crate) mod foreign_key;
-pub(crate) mod invalidate;
 pub(crate) mod key_columns;
 pub(crate) mod not_null;
 mod seen_keys;

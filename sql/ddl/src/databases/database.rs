@@ -304,6 +304,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     for table in inside.tables() {
         table.trees().chain(table.ledger).try_for_each(|tree| transaction.drop_tree(tree))?;
     }
+    inside.large_objects().into_iter().try_for_each(|tree| transaction.drop_tree(tree))?;
     for sequence in inside.sequences() {
         work.statement().delete(inside.counters(), &alluvium_catalog::relations::sequence::key(sequence))?;
     }

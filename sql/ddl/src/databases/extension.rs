@@ -84,7 +84,8 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
     match available.script {
         Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,
         Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
-        Some(Script::Earth) => extension.members = super::earthdistance::install(work, schema)?,
+        Some(Script::Earth) => extension.members = super::script::install_earthdistance(work, schema)?,
+        Some(Script::LargeObject) => extension.members = super::script::install_lo(work, schema)?,
         None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;

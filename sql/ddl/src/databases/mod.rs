@@ -1,10 +1,10 @@
 //! DDL of databases, schemas and extensions.
 
 pub(crate) mod database;
-mod earthdistance;
 pub(crate) mod extension;
 mod pg_cron;
 pub(crate) mod schema;
+mod script;
 pub(crate) mod stored_settings;
 pub(crate) mod system;
 pub(crate) mod template;

@@ -35,6 +35,7 @@ pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
         let mut object = decode_row(*key, value)?;
         match &mut object {
             Object::Table(table) => copy_trees(work, table)?,
+            Object::LargeObjects(tree) => *tree = copy_tree(work, *tree, false)?,
             Object::Sequence(sequence) => copy_position(work, sequence)?,
             // Subscriptions are not copied.
             Object::Comment { class: alluvium_catalog::class::SUBSCRIPTION, .. } => continue,

@@ -325,8 +325,19 @@ fn rebuild_lock(concurrently: bool) -> TableLockMode {
     if concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive }
 }
 
-/// Gives all secondary indexes of a locked table, or `only` one, a new tree.
+/// Gives all secondary indexes of a locked table, or `only` one, a new tree, and marks them as ready.
 fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
+    rebuild_trees(work, table, only, concurrently)?;
+    let is_rebuilt = |index: &Oid| only.is_none_or(|oid| oid == *index);
+    let Some(marked) = work.catalog.table(table).filter(|table| table.marks.unready.iter().any(is_rebuilt)) else {
+        return Ok(());
+    };
+    let mut table = Table::clone(marked);
+    table.marks.unready.retain(|index| !is_rebuilt(index));
+    work.put_table(table)
+}
+
+fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
     let Some(old) = work.catalog.table(table).filter(|table| !table.is_partitioned()).cloned() else { return Ok(()) };
     work.require_unused(&old, "REINDEX TABLE")?;
     let _progress =

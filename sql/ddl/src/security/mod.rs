@@ -1,6 +1,7 @@
 //! DDL of roles, privileges, ownership and policies.
 
 pub(crate) mod default_privileges;
+pub(crate) mod large_object;
 pub(crate) mod membership;
 pub(crate) mod owned;
 pub(crate) mod policy;

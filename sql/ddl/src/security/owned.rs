@@ -46,6 +46,7 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         }
         work.give_statistics_objects(role, to.oid)?;
         work.reassign_standalone(role, to.oid)?;
+        work.reassign_large_objects(role, to.oid)?;
         work.disown_elsewhere(role, Some(to.oid));
         lock_definitions(work, |owner, _| owner == role)?;
         for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
@@ -106,6 +107,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
     work.revoke_stores(&roles)?;
+    work.drop_large_objects(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
         let kept = grants.iter().filter(|grant| !owned(grant.grantee) && !owned(grant.grantor));

@@ -3,6 +3,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::large_object::LargeObjects;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use alluvium_catalog::{
@@ -34,6 +35,7 @@ enum Target {
     Function(Oid),
     Type(Oid),
     Store(String),
+    LargeObject(Oid),
 }
 
 fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
@@ -64,6 +66,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 None => return Err(crate::types::custom_type::undefined_type(&name)),
             }
         }
+        ObjectKind::LargeObject => Target::LargeObject(super::large_object::oid_of(work, object)?),
         ObjectKind::Store => Target::Store(name_of(object)?.name.clone()),
         ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
         ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
@@ -149,7 +152,7 @@ pub(crate) struct Change {
 
 /// The object that a change is made to, for its messages.
 struct Subject<'a> {
-    /// 0 for a store.
+    /// 0 for a store or a large object.
     oid: Oid,
     kind: Securable,
     owner: Oid,
@@ -234,6 +237,15 @@ impl Change {
                 let (wanted, all) = self.wanted(Securable::Store)?;
                 self.change(work, &subject, &mut acl.privileges, None, wanted, all)?;
                 work.put(Object::StoreAcl(acl))
+            }
+            Target::LargeObject(oid) => {
+                work.keep_roles(&self.grantees)?;
+                let (tree, mut found) = work.lock_large_object(oid)?;
+                let (kind, name) = (Securable::LargeObject, format!("large object {oid}"));
+                let subject = Subject { oid: 0, kind, owner: found.owner, word: kind.word(), name: &name };
+                let (wanted, all) = self.wanted(kind)?;
+                self.change(work, &subject, &mut found.privileges, None, wanted, all)?;
+                LargeObjects { statement: &work.statement(), tree }.put_metadata(oid, &found)
             }
             Target::Type(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;

@@ -280,6 +280,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         let mut owned = work.dependents_of_role(role.oid)?;
+        owned.extend(work.large_objects_of_role(role.oid)?);
         let (schema, registry) = (work.context.temporary.schema(), work.context.manager.temporary());
         let elsewhere = work.context.changes.lock().owned_elsewhere(role.oid, schema, registry);
         owned.extend(elsewhere.iter().map(|object| format!("owner of {object}")));

@@ -27,11 +27,11 @@ enum Values {
 }
 
 fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
-    use IndexMethod::{BTree, Brin, Gin, Hnsw, Ivfflat};
+    use IndexMethod::{BTree, Bloom, Brin, Gin, Hnsw, Ivfflat};
     use OptionTarget::{Column, Index, Table, View};
     use Values::{Boolean, Integer, Real, Words};
     Some(match (target, name) {
-        (Index(Brin | Gin | Hnsw | Ivfflat), "fillfactor") => return None,
+        (Index(Bloom | Brin | Gin | Hnsw | Ivfflat), "fillfactor") => return None,
         (Table | Index(_), "fillfactor") => Integer(10, 100),
         (Table, "toast_tuple_target") => Integer(128, 8160),
         (Table, "parallel_workers") => Integer(0, 1024),
@@ -47,6 +47,8 @@ fn values_of(target: OptionTarget, name: &str) -> Option<Values> {
         (Index(Brin), "pages_per_range") => Integer(1, 131_072),
         (Index(IndexMethod::Gist), "buffering") => Words(&["auto", "on", "off"], r#""on", "off", and "auto""#),
         (Index(Gin), "gin_pending_list_limit") => Integer(64, i32::MAX),
+        (Index(Bloom), "length") => Integer(1, 4096),
+        (Index(Bloom), name) if (1..=32).any(|column| name == format!("col{column}")) => Integer(1, 4095),
         (Index(Hnsw), "m") => Integer(2, 100),
         (Index(Hnsw), "ef_construction") => Integer(4, 1000),
         (Index(Ivfflat), "lists") => Integer(1, 32_768),

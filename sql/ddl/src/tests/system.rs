@@ -10,14 +10,27 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
     let catalog = session.catalog();
     let Some(Relation::System(view)) = catalog.relation(Some(schema), name, &[]) else { panic!("no view {name}") };
     let eval = EvalContext::detached();
-    (view.rows)(&SystemContext { catalog: &catalog, store: &*session.store, eval: &eval, wanted: None }).unwrap()
+    (view.rows)(&SystemContext {
+        catalog: &catalog,
+        store: &*session.store,
+        statement: None,
+        eval: &eval,
+        wanted: None,
+    })
+    .unwrap()
 }
 
 /// The rows that a search computes; `None` if it needs all.
 fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind, key: &Datum) -> Option<Vec<Row>> {
     let (catalog, eval, mut wanted) = (session.catalog(), EvalContext::detached(), Wanted::default());
     let is_search = wanted.add(&catalog, kind, key);
-    let context = SystemContext { catalog: &catalog, store: &*session.store, eval: &eval, wanted: Some(&wanted) };
+    let context = SystemContext {
+        catalog: &catalog,
+        store: &*session.store,
+        statement: None,
+        eval: &eval,
+        wanted: Some(&wanted),
+    };
     is_search.then(|| (view.rows)(&context).unwrap())
 }
 

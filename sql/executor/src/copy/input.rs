@@ -139,7 +139,8 @@ struct Sink {
 
 impl CopyIn {
     /// Starts. The caller holds the table lock (ROW EXCLUSIVE) and has checked privileges.
-    pub fn begin(target: CopyTarget, options: CopyOptions, context: ExecContext) -> Result<Self> {
+    pub fn begin(target: CopyTarget, mut options: CopyOptions, context: ExecContext) -> Result<Self> {
+        options.encoding.get_or_insert(context.eval.encoding);
         let table = &target.relation.table;
         let names: Vec<&str> = target.columns.iter().map(|column| &*table.columns[*column].name).collect();
         let force_not_null = options.force_not_null.resolve("FORCE_NOT_NULL", &names)?;

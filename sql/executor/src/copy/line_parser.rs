@@ -245,10 +245,7 @@ impl LineParser {
     }
 
     fn parse_field(&self, column: &FieldColumn, bytes: &[u8]) -> Result<Datum> {
-        match self.options.encoding.unwrap_or(self.eval.encoding).decode(bytes)? {
-            Some(value) => text::parse(&value, column.data_type, &self.eval),
-            None => text::parse(utf8(bytes)?, column.data_type, &self.eval),
-        }
+        text::parse(utf8(bytes)?, column.data_type, &self.eval)
     }
 }
 

@@ -240,7 +240,8 @@ impl Given {
             "force_null" => self.force_null = Columns::of(option)?,
             "encoding" => {
                 let unknown = || invalid("argument to option \"encoding\" must be a valid encoding name");
-                self.encoding = Some(Encoding::find(&option.text()?).ok_or_else(unknown)?.0);
+                let name = option.text()?;
+                self.encoding = Some(Encoding::find(&name).ok_or_else(|| Encoding::refusal(&name, unknown()))?.0);
             }
             "default" => self.default = Some(option.text()?),
             "on_error" => self.ignores = Some(choice(option, &[("stop", false), ("ignore", true)])?),

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::text::encoding::Encoding;
 use memchr::{memchr2, memchr3};
 
 use super::{CopyFormat, CopyOptions, MAX_LINE_BYTES};
@@ -30,6 +31,40 @@ pub(super) struct Lines {
     format: CopyFormat,
     quote: u8,
     escape: u8,
+    /// Present unless the input is UTF-8.
+    conversion: Option<Conversion>,
+}
+
+/// The conversion of input to UTF-8. It comes first, because the second byte of a character may be that of a backslash or a delimiter.
+struct Conversion {
+    encoding: Encoding,
+    /// The beginning of a character whose end has not arrived.
+    rest: Vec<u8>,
+    /// The error that follows the converted bytes. It is raised in its own line.
+    error: Option<SqlError>,
+}
+
+impl Conversion {
+    fn convert(&mut self, bytes: &[u8]) -> String {
+        let mut text = String::new();
+        if self.error.is_none() {
+            self.rest.extend_from_slice(bytes);
+            match self.encoding.decode_part(&self.rest, &mut text) {
+                Ok(length) => self.rest = self.rest.split_off(length),
+                Err(error) => self.error = Some(error),
+            }
+        }
+        text
+    }
+
+    /// The error behind the converted bytes. `last`: no more input follows.
+    fn check(&self, last: bool) -> Result<()> {
+        match &self.error {
+            Some(error) => Err(error.clone()),
+            None if last => self.encoding.decode(&self.rest).map(drop),
+            None => Ok(()),
+        }
+    }
 }
 
 pub(super) fn bad_format(message: impl Into<String>) -> SqlError {
@@ -48,6 +83,11 @@ impl Lines {
             format: options.format,
             quote: options.quote,
             escape: options.escape,
+            conversion: (options.encoding.filter(|encoding| encoding.is_foreign())).map(|encoding| Conversion {
+                encoding,
+                rest: Vec::new(),
+                error: None,
+            }),
         }
     }
 
@@ -58,6 +98,8 @@ impl Lines {
             self.scanned -= self.start;
             self.start = 0;
         }
+        let converted = self.conversion.as_mut().map(|conversion| conversion.convert(bytes));
+        let bytes = converted.as_ref().map_or(bytes, String::as_bytes);
         if self.pending.len() + bytes.len() > MAX_LINE_BYTES {
             let message = format!("a line of COPY data is longer than {MAX_LINE_BYTES} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
@@ -70,6 +112,9 @@ impl Lines {
     /// as a line.
     pub(super) fn next(&mut self, last: bool) -> Result<Option<std::ops::Range<usize>>> {
         let found = if self.format == CopyFormat::Csv { self.find_csv_end()? } else { self.find_text_end(last)? };
+        if let (None, Some(conversion)) = (found, &self.conversion) {
+            conversion.check(last)?;
+        }
         let (line, next) = match found {
             Some((end, length)) => (self.start..end, end + length),
             None if !last || self.start == self.pending.len() => return Ok(None),

@@ -65,9 +65,6 @@ impl CopyTo {
                 }
                 while execution.next(&mut row)? {
                     progress.rows_processed.add(1);
-                    if !writer.is_text() {
-                        row.iter().try_for_each(|value| eval.encoding.require(value))?;
-                    }
                     writer.row(&row, eval, line)?;
                     writer.convert(line, eval)?;
                     // A long line is in memory twice at most, and only until it is sent.

@@ -119,6 +119,7 @@ impl Server {
         let mut trees = Vec::new();
         for (oid, database) in self.database_names()? {
             let catalog = self.catalogs.committed(oid)?;
+            trees.extend(catalog.large_objects().map(|tree| (tree, format!("the large objects of {database}"))));
             for table in catalog.tables().filter(|table| !table.is_partitioned()) {
                 let schema = catalog.schema_name(table.schema).unwrap_or_default();
                 let name = |kind: &str, name: &str| format!("{kind} {database}.{schema}.{name}");

@@ -178,12 +178,6 @@ impl Host for Nested<'_> {
         Nested::end_transaction(self, commit, chain)
     }
 
-    fn send_notices(&mut self) {
-        if let Some(sink) = &mut self.sink {
-            sink.send_notices(&self.runner.context);
-        }
-    }
-
     fn is_reported(&self, level: RaiseLevel) -> bool {
         level == RaiseLevel::Log || self.runner.context.is_sent(severity(level))
     }

@@ -33,7 +33,7 @@ use super::monitoring::timing::NestedTiming;
 use super::runner::{Runner, Savepoint, Source};
 use super::statements::plan_dependencies::PlanEnvironment;
 use super::statements::prepared::{CachedPlan, is_plannable};
-use super::{Prepared, RowSink, Session};
+use super::{Prepared, Session};
 
 /// The data that nested statements see.
 #[derive(Clone)]
@@ -168,8 +168,6 @@ pub(crate) struct Nested<'s> {
     pub eval: Arc<EvalContext>,
     snapshot: Snapshot,
     session: Option<&'s mut Session>,
-    /// The client's connection, where the session is at hand.
-    sink: Option<&'s mut dyn RowSink>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
     /// Whether the running statement, such as EXECUTE, forbids them to the procedure that it calls.
@@ -200,7 +198,6 @@ impl<'s> Nested<'s> {
             eval,
             snapshot,
             session,
-            sink: None,
             may_commit: false,
             forbids_commit: false,
             environment: None,
@@ -211,16 +208,12 @@ impl<'s> Nested<'s> {
     }
 
     /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
-    pub fn in_session(session: &'s mut Session, parsed: &ParsedStatement, sink: &'s mut dyn RowSink) -> Result<Self> {
+    pub fn in_session(session: &'s mut Session, parsed: &ParsedStatement) -> Result<Self> {
         let (runner, may_commit) = (session.runner()?.clone(), !session.is_in_block(parsed));
         let now = runner.context.eval_context();
         // Outside a block, the statement and its transaction begin together.
         let started_us = if may_commit { now.transaction_timestamp_us } else { now.statement_timestamp_us };
-        Ok(Self {
-            may_commit,
-            sink: Some(sink),
-            ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session))
-        })
+        Ok(Self { may_commit, ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session)) })
     }
 
     /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
@@ -228,8 +221,7 @@ impl<'s> Nested<'s> {
         let may_commit = may_commit && self.may_commit && !self.forbids_commit;
         let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
         let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
-        let sink = self.sink.as_deref_mut().map(|sink| -> &mut dyn RowSink { sink });
-        Nested { may_commit, sink, ..inner }
+        Nested { may_commit, ..inner }
     }
 
     /// Follows what nested code has done to the transaction, the settings and the catalog.

@@ -24,7 +24,6 @@ impl Nested<'_> {
         }
         let restarted = session.restart_transaction(commit, chain);
         self.refresh();
-        alluvium_plpgsql::Host::send_notices(self);
         restarted
     }
 }

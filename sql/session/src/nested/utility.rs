@@ -14,7 +14,7 @@ use crate::cursors::current_of::current_of;
 use crate::cursors::cursor::Fetching;
 use crate::statements::portal::State;
 use crate::statements::prepared::NamedStatement;
-use crate::utility::constraint_update::constraint_update;
+use crate::utility::catalog_update::catalog_update;
 use crate::utility::{Utility, changes_transaction, explained_execute, result_columns};
 
 impl Nested<'_> {
@@ -123,8 +123,8 @@ impl Nested<'_> {
             }
             Statement::Close(Some(name)) => context.cursors.close(&name.name)?,
             Statement::Close(None) => context.cursors.retain(|cursor| cursor.is_pinned()),
-            Statement::Dml(dml) if let Some(update) = constraint_update(dml) => {
-                return Ok(NestedRows::done(Some(runner.invalidate_constraints(update, parsed, parameters)?)));
+            Statement::Dml(dml) if let Some(update) = catalog_update(dml) => {
+                return Ok(NestedRows::done(Some(runner.update_catalog(update, parsed, parameters)?)));
             }
             Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
                 let prepared = runner.prepare_current_of(&cursor.name, dml, parsed, parameters)?;

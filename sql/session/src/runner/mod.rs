@@ -49,6 +49,7 @@ pub(super) struct Savepoint {
     constraints_mark: DeferredMark,
     announcements_mark: crate::notifications::Mark,
     pub cursors_mark: u64,
+    descriptors_mark: u64,
 }
 
 /// The rows of a statement that has been started.
@@ -222,12 +223,23 @@ impl Runner {
         let (catalog_mark, constraints_mark) = (context.catalog_mark(), context.deferred().savepoint());
         let (id, cursors_mark) = (self.transaction.savepoint(), context.cursors.mark());
         let is_read_only = self.transaction.options().read_only;
-        Savepoint { id, settings, is_read_only, catalog_mark, constraints_mark, announcements_mark, cursors_mark }
+        let descriptors_mark = context.descriptors.lock().mark();
+        Savepoint {
+            id,
+            settings,
+            is_read_only,
+            catalog_mark,
+            constraints_mark,
+            announcements_mark,
+            cursors_mark,
+            descriptors_mark,
+        }
     }
 
     /// Undoes everything since a savepoint, which stays. The statements begun since then end.
     pub fn rollback_to(&self, savepoint: &Savepoint) {
         self.context.cursors.rollback_to(savepoint.cursors_mark);
+        self.context.descriptors.lock().rollback_to(savepoint.descriptors_mark);
         self.transaction.rollback_to(savepoint.id);
         self.context.settings.lock().rollback_to(&savepoint.settings);
         self.restore_access_mode(savepoint);

@@ -1,6 +1,7 @@
 //! Statements from text to portals, and the plan cache.
 
 pub(crate) mod fragment;
+mod function_call;
 pub(crate) mod plan_cache;
 pub(crate) mod plan_dependencies;
 pub(crate) mod portal;

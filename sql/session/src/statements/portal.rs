@@ -163,9 +163,6 @@ pub trait RowSink {
         false
     }
 
-    /// Takes the session's notices and sends them, if it can do so while a DO or CALL is running.
-    fn send_notices(&mut self, _session: &SessionContext) {}
-
     /// One row of `columns`, to be put out in `formats`. False asks for a pause after this row.
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool>;
 }
@@ -432,8 +429,8 @@ impl Session {
                 let parsed = parsed_statement(&prepared);
                 let ran = match &parsed.ast {
                     Statement::Execute(execute) => return self.execute_sql(name, execute, parsed, limit, sink),
-                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters, sink),
-                    Statement::Do(code) => Nested::in_session(self, parsed, sink)?
+                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters),
+                    Statement::Do(code) => Nested::in_session(self, parsed)?
                         .run_do(code, &parsed.source)
                         .and_then(|()| crate::utility::done("DO")),
                     // Routines also call `run_utility` for COPY, and cannot be suspended.

@@ -31,7 +31,7 @@ pub(super) const MAX_COST: f64 = 500.0;
 /// The state of a session's statement between its attempts.
 #[derive(Default)]
 pub(crate) struct Restart {
-    is_enabled: bool,
+    pub(super) is_enabled: bool,
     suspensions: u32,
     /// The execution, if the statement had its table locks, and whether it ran as point work. Its plan is in its portal.
     pub(super) execution: Option<(Execution, bool)>,

@@ -378,6 +378,7 @@ impl Session {
             return Err(error);
         }
         self.end_portals();
+        self.context.close_large_objects();
         let announcing = match self.context.begin_announcing() {
             Ok(announcing) => announcing,
             Err(error) => {

@@ -5,6 +5,7 @@ pub(crate) mod block;
 pub(crate) mod deferred;
 pub(crate) mod foreign_keys;
 pub(crate) mod history;
+pub(crate) mod large_objects;
 mod messages;
 pub(crate) mod recovery;
 pub(crate) mod snapshots;

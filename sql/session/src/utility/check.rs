@@ -92,6 +92,8 @@ impl SessionContext {
         for database in own.databases() {
             let catalog = Catalog::load(statement, &*self.server.store, database.oid)?;
             trees.extend(names(&database.name, &catalog, catalog.tables()));
+            let named = |tree| Named { tree, database: database.name.clone(), relation: "pg_largeobject".to_owned() };
+            trees.extend(catalog.large_objects().map(named));
             tables.push((database.name.clone(), catalog));
         }
         let counters = own.counters();

@@ -1,7 +1,7 @@
 //! Utility statements: everything without a plan.
 
+pub(crate) mod catalog_update;
 pub(crate) mod check;
-pub(crate) mod constraint_update;
 pub(crate) mod maintenance;
 pub(crate) mod temporary;
 
@@ -18,7 +18,7 @@ use alluvium_syntax::ast::{
 };
 use alluvium_types::{DataType, Datum, Row};
 
-use self::constraint_update::constraint_update;
+use self::catalog_update::catalog_update;
 use super::cursors::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::runner::Runner;
@@ -104,8 +104,8 @@ impl Session {
                 self.close_cursor(cursor.as_ref())?;
                 done(if cursor.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
             }
-            Statement::Dml(dml) if let Some(update) = constraint_update(dml) => {
-                done(&format!("UPDATE {}", self.runner()?.invalidate_constraints(update, parsed, given)?))
+            Statement::Dml(dml) if let Some(update) = catalog_update(dml) => {
+                done(&format!("UPDATE {}", self.runner()?.update_catalog(update, parsed, given)?))
             }
             Statement::Dml(dml) => match current_of(dml) {
                 Some(cursor) => {
@@ -177,14 +177,13 @@ impl Session {
         prepared: &Prepared,
         parsed: &ParsedStatement,
         values: Arc<[Datum]>,
-        sink: &mut dyn super::RowSink,
     ) -> Result<Utility> {
         self.check_not_failed()?;
         let statement = prepared.call.get_or_init(|| {
             let variables = Variables::of_arguments("", &vec![None; prepared.parameters.len()]);
             Box::new(NestedStatement::new(parsed.clone(), prepared.parameters.clone(), Arc::new(variables)))
         });
-        let (mut rows, mut row) = (Nested::in_session(self, parsed, sink)?.call(statement, values)?.1, Row::new());
+        let (mut rows, mut row) = (Nested::in_session(self, parsed)?.call(statement, values)?.1, Row::new());
         let types = |columns: &Columns| {
             columns.iter().flat_map(|all| all.iter().map(|column| column.data_type)).collect::<Vec<_>>()
         };
@@ -353,7 +352,7 @@ impl Runner {
             inner @ Statement::Dml(dml) if is_plannable(inner) => {
                 (Arc::new(self.prepare_with(parsed.part(dml.clone()), parameters)?), parameters.values.clone())
             }
-            Statement::Dml(dml) if constraint_update(dml).is_some() => {
+            Statement::Dml(dml) if catalog_update(dml).is_some() => {
                 return Err(SqlError::unsupported("EXPLAIN of a change to a system catalog"));
             }
             Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),

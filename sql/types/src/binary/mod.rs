@@ -1,6 +1,7 @@
 //! Values in PostgreSQL's binary wire format.
 
 mod array;
+mod foreign;
 mod numeric;
 mod range;
 #[cfg(test)]
@@ -25,6 +26,9 @@ fn malformed(data_type: DataType) -> SqlError {
 /// Reads what a client sent for a value of the type; the modifier is applied as on assignment.
 pub fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let value = decode_bare(bytes, data_type, context)?;
+    if context.encoding.is_foreign() && matches!(data_type.base, BaseType::Tsvector | BaseType::Tsquery) {
+        foreign::require_ascii(&value, data_type, context)?;
+    }
     if data_type.modifier < 0 { Ok(value) } else { super::cast::apply_modifier(value, data_type, false) }
 }
 
@@ -33,13 +37,8 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
     if data_type.array || matches!(data_type.base, OidVector | Int2Vector) {
         return array::decode(bytes, data_type, context);
     }
-    let foreign = match data_type.base {
-        Text | Varchar | Unknown | Name | Bpchar | Citext | Json | Jsonb | Jsonpath => {
-            context.encoding.decode(bytes)?
-        }
-        _ => None,
-    };
-    let bytes = foreign.as_ref().map_or(bytes, String::as_bytes);
+    let converted = if context.encoding.is_foreign() { foreign::input(bytes, data_type, context)? } else { None };
+    let bytes = converted.as_deref().unwrap_or(bytes);
     Ok(match data_type.base {
         Int4 => Datum::Int4(i32::from_be_bytes(fixed(bytes, data_type)?)),
         Int8 => Datum::Int8(i64::from_be_bytes(fixed(bytes, data_type)?)),
@@ -186,10 +185,10 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         }
         Datum::Text(text) if data_type.base == BaseType::Jsonpath && !data_type.array => {
             out.push(1);
-            out.extend_from_slice(text.as_bytes());
+            out.extend_from_slice(&context.encoding.encode(text)?);
         }
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => {
-            put(&context.encoding.encode_lossy(text), out)?;
+            put(&context.encoding.encode(text)?, out)?;
         }
         Datum::Bool(value) => out.push(u8::from(*value)),
         Datum::Int2(value) => out.extend_from_slice(&value.to_be_bytes()),
@@ -204,12 +203,16 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(&value.months.to_be_bytes());
         }
         Datum::Uuid(value) => out.extend_from_slice(value.as_slice()),
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::encode(value.root(), out),
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => {
+            let start = out.len();
+            super::scalars::hstore::encode(value.root(), out);
+            foreign::convert_pairs(out, start, context)?;
+        }
         Datum::Jsonb(document) => {
             let mut text = String::new();
             json::format(document.root(), &mut text)?;
             out.push(1);
-            put(&context.encoding.encode_lossy(&text), out)?;
+            put(&context.encoding.encode(&text)?, out)?;
         }
         Datum::Oid(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::PgLsn(value) => out.extend_from_slice(&value.to_be_bytes()),
@@ -218,7 +221,11 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(&west.to_be_bytes());
         }
         Datum::Inet(value) => out.extend(value.to_wire(data_type.base == BaseType::Cidr)),
-        Datum::Extension(value) => (value.of.send)(&value.bytes, out),
+        Datum::Extension(own) => {
+            let start = out.len();
+            (own.of.send)(&own.bytes, out);
+            foreign::convert_sent(value, data_type, out, start, context)?;
+        }
         Datum::Collated(collated) => out.extend_from_slice(&collated.key),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_be_bytes()),
         Datum::Bits(value) => {
@@ -226,7 +233,8 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(value.bytes());
         }
         Datum::Enum(position) => {
-            out.extend_from_slice(super::data_type::custom::label(*position, data_type.base_oid(), context).as_bytes());
+            let label = super::data_type::custom::label(*position, data_type.base_oid(), context);
+            out.extend_from_slice(&context.encoding.encode(&label)?);
         }
         Datum::Range(ranges) => range::encode(ranges, data_type, context, out)?,
         Datum::Array(array) => array::encode(array, data_type.element().unwrap_or(array.element), context, out)?,

@@ -86,6 +86,23 @@ impl Client {
         self.answer().await
     }
 
+    /// Sends a FunctionCall with binary values, and returns the result or the SQLSTATE.
+    pub async fn call(&mut self, oid: u32, arguments: &[&[u8]]) -> String {
+        let values = arguments.iter().map(|value| [&(value.len() as u32).to_be_bytes()[..], value].concat());
+        let values = values.collect::<Vec<_>>().concat();
+        let counts = [0, 1, 0, 1, 0, arguments.len() as u8];
+        self.pipe
+            .write_all(&message(b'F', &[&oid.to_be_bytes(), &counts, &values, &[0, 1]]))
+            .await
+            .expect("it is sent");
+        self.answer().await
+    }
+
+    /// Sends a Query message without waiting for its answer.
+    pub async fn send_only(&mut self, text: &str) {
+        self.pipe.write_all(&query(text)).await.expect("it is sent");
+    }
+
     async fn send(&mut self, bytes: &[u8]) -> String {
         self.pipe.write_all(bytes).await.expect("it is sent");
         self.outcome().await
@@ -114,7 +131,7 @@ impl Client {
     }
 }
 
-fn message(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
+pub fn message(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
     let body = parts.concat();
     [&[kind][..], &(body.len() as u32 + 4).to_be_bytes()[..], &body[..]].concat()
 }
@@ -124,6 +141,7 @@ async fn read_answer(pipe: &mut DuplexStream) -> String {
     loop {
         match next_message(pipe).await.expect("a message") {
             ('D', body) => rows.extend([&body[6..], " "]),
+            ('V', body) => end = body[4..].to_owned(),
             ('C', body) => end = body.replace('\0', ""),
             ('E', body) => end = body.split('\0').filter_map(|field| field.strip_prefix('C')).collect(),
             ('Z', _) => return format!("{rows}{end}").trim_start().to_owned(),

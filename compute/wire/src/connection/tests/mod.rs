@@ -2,7 +2,10 @@
 
 mod alter_system;
 mod client;
+mod encodings;
+mod function_calls;
 mod lock_waits;
+mod notices;
 #[cfg(target_arch = "x86_64")]
 mod shared_mutexes;
 mod statistics;

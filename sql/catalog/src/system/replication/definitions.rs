@@ -7,8 +7,8 @@ use alluvium_types::{Datum, Row};
 use crate::stored::{Definition, Deparser};
 use crate::system::SystemContext;
 use crate::system::listings::schema;
-use crate::system::privileges::maintain_labels;
 use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
+use crate::system::security::privileges::maintain_labels;
 use crate::{Catalog, Oid, PublishedActions, Table, class};
 
 /// The provider of the labels that stand for grants of MAINTAIN.

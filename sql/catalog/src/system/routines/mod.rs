@@ -250,6 +250,39 @@ fn routine(oid: u32) -> Option<&'static Routine> {
     BY_OID.get(&oid).copied()
 }
 
+/// A query that calls a function with its parameters, for a client that knows only the function's OID.
+pub struct DirectCall {
+    pub text: String,
+    /// The OIDs of the parameters' types.
+    pub parameters: Vec<u32>,
+}
+
+impl DirectCall {
+    /// 42883 for an unknown OID, and 0A000 unless it is that of a plain function with one result.
+    pub fn new(catalog: &crate::Catalog, oid: u32) -> Result<Self> {
+        let undefined =
+            || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
+        let (schema, name, parameters, is_variadic, is_plain) = if let Some(own) = catalog.function(oid) {
+            let parameters: Vec<u32> = own.inputs().map(|input| input.data_type.declared_oid()).collect();
+            let is_variadic = own.inputs().any(|input| input.mode == crate::ParameterMode::Variadic);
+            let is_plain = own.kind == crate::RoutineKind::Function && !own.returns_set;
+            (own.schema, own.name.as_str(), parameters, is_variadic, is_plain)
+        } else {
+            let own = routine(oid).ok_or_else(undefined)?;
+            let schema = catalog.schema_of_builtin(extension_of(own)).ok_or_else(undefined)?;
+            (schema, &*own.name, own.args.clone(), own.variadic, own.kind == "f" && !own.set)
+        };
+        if !is_plain {
+            let message = format!("cannot call function \"{name}\" via fastpath interface");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let mark = |number: usize| if is_variadic && number == parameters.len() { "VARIADIC " } else { "" };
+        let list: Vec<String> = (1..=parameters.len()).map(|number| format!("{}${number}", mark(number))).collect();
+        let schema = quote_identifier(catalog.schema_name(schema).ok_or_else(undefined)?);
+        Ok(Self { text: format!("SELECT {schema}.{}({})", quote_identifier(name), list.join(", ")), parameters })
+    }
+}
+
 /// Operators that PostgreSQL has too, with their numbers.
 pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, OperatorOids)> {
     let operators = all_scalars().filter(|function| function.operator);

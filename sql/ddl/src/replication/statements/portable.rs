@@ -14,7 +14,7 @@ use crate::transaction::DdlTransaction;
 
 /// Whether statements of this kind are published, and executed by a subscriber. They concern one database, and hold no credentials.
 pub fn is_replicable(statement: &Ddl) -> bool {
-    use ObjectKind::{Publication, Subscription};
+    use ObjectKind::{LargeObject, Publication, Subscription};
     match statement {
         Ddl::CreatePublication(_)
         | Ddl::AlterPublication(_)
@@ -23,6 +23,13 @@ pub fn is_replicable(statement: &Ddl) -> bool {
         Ddl::Drop(DropObjects { kind: Publication | Subscription, .. })
         | Ddl::AlterObject(AlterObject { kind: Publication | Subscription, .. })
         | Ddl::Comment(Comment { kind: Publication | Subscription, .. }) => false,
+        // Large objects are not published.
+        Ddl::AlterObject(AlterObject { kind: LargeObject, .. })
+        | Ddl::Comment(Comment { kind: LargeObject, .. })
+        | Ddl::Grant(alluvium_syntax::ast::Grant {
+            target: alluvium_syntax::ast::GrantTarget::Objects(LargeObject, _),
+            ..
+        }) => false,
         Ddl::ReassignOwned(_) => true,
         _ => crate::fires_event_triggers(statement),
     }

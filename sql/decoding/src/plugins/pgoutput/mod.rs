@@ -153,7 +153,6 @@ impl RowFormat<'_> {
             let (column, start) = (&self.change.description.table.columns[at], bytes.len());
             match value {
                 changes::Value::Datum(datum) if self.is_binary => {
-                    self.eval.encoding.require(datum)?;
                     column.binary(datum, self.eval, bytes)?;
                 }
                 changes::Value::Datum(datum) => {

@@ -1,11 +1,10 @@
 //! Row sources other than tables: VALUES, constants, system views.
 
 use std::sync::Arc;
-use std::vec::IntoIter;
 
 use alluvium_base::error::Result;
 use alluvium_base::usage::{AccessPath, Counter, Counters};
-use alluvium_catalog::system::{KeyKind, Wanted};
+use alluvium_catalog::system::{KeyKind, RowStream, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
 use alluvium_types::{Datum, Row};
 
@@ -76,15 +75,19 @@ pub(crate) struct SystemScanCode {
 
 impl SystemScanCode {
     /// The rows that may pass the filter.
-    fn rows(&self, cx: &Context) -> Result<Vec<Row>> {
+    fn rows(&self, cx: &Context) -> Result<RowStream> {
         let (exec, wanted) = (cx.exec(), self.wanted(cx)?);
-        let (store, wanted) = (&*exec.store, wanted.as_ref());
-        let rows = (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })?;
+        let (catalog, store, wanted) = (&exec.catalog, &*exec.store, wanted.as_ref());
+        if let Some(rows) = self.view.stream(catalog, &exec.statement, wanted) {
+            return Ok(rows);
+        }
+        let statement = Some(&exec.statement);
+        let rows = (self.view.rows)(&SystemContext { catalog, store, statement, eval: &exec.eval, wanted })?;
         if self.view.is_table() {
             let scan = Counters::of([(Counter::Scans, 1), (Counter::Returned, rows.len() as u64)]);
             cx.tally.update(AccessPath::of_table(self.view.oid), |counters| *counters += scan);
         }
-        Ok(rows)
+        Ok(Box::new(rows.into_iter().map(Ok)))
     }
 
     /// The objects that the keys name; `None` if they may be any.
@@ -113,7 +116,7 @@ impl SystemScanCode {
 
 struct SystemScan {
     code: Arc<SystemScanCode>,
-    rows: Option<IntoIter<Row>>,
+    rows: Option<RowStream>,
 }
 
 impl Factory for SystemScanCode {
@@ -126,10 +129,11 @@ impl Operator for SystemScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let rows = match &mut self.rows {
             Some(rows) => rows,
-            empty => empty.insert(self.code.rows(cx)?.into_iter()),
+            empty => empty.insert(self.code.rows(cx)?),
         };
         for row in rows {
             cx.poll()?;
+            let row = row?;
             if passes(self.code.filter.as_ref(), &row, cx)? {
                 *out = row;
                 return Ok(true);

@@ -146,6 +146,11 @@ impl Binder<'_> {
             Relation::Table(table) => table.materialized.is_none(),
             other => matches!(other, Relation::View(_)),
         };
+        if let Relation::System(view) = &found
+            && self.context.catalog.is_superuser(self.context.eval.session.system_information().current_role())
+        {
+            return Err(SqlError::unsupported(format!("this change of the system catalog \"{}\"", view.name)));
+        }
         if !is_target {
             let error = wrong_target(&found, write);
             return Err(if matches!(found, Relation::Table(_)) { error } else { self.place(error, name.pos) });

@@ -27,7 +27,7 @@ use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
 use super::table_sizes;
 use crate::cursors::current_of::{current_of, with_filter};
 use crate::monitoring::statement_statistics::Shaped;
-use crate::utility::constraint_update::constraint_update;
+use crate::utility::catalog_update::catalog_update;
 use crate::{Session, SessionContext};
 
 /// Generic plans kept of one statement: sessions may run it with different search paths.
@@ -208,7 +208,7 @@ pub(crate) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
 /// The query or data change of a statement that has a plan. All others are utility statements.
 fn plannable(statement: &Statement) -> Option<&Dml> {
     match statement {
-        Statement::Dml(dml) if current_of(dml).is_none() && constraint_update(dml).is_none() => Some(dml),
+        Statement::Dml(dml) if current_of(dml).is_none() && catalog_update(dml).is_none() => Some(dml),
         _ => None,
     }
 }

@@ -115,6 +115,8 @@ pub enum Script {
     UnaccentDictionary,
     /// The domain `earth` and its functions.
     Earth,
+    /// The domain `lo` and the trigger function `lo_manage`.
+    LargeObject,
 }
 
 /// Tables of OIDs, in the syntax of [`crate::functions::framework::oids`]. Stored operators and casts refer to these numbers, so

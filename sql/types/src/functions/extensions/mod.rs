@@ -1,7 +1,5 @@
 //! The extensions that can be created. Each is one [`AvailableExtension`] in a module of its own, and one line of [`EXTENSIONS`].
 
-mod btree_gin;
-mod btree_gist;
 mod citext;
 pub mod cron;
 pub mod cube;
@@ -9,7 +7,9 @@ mod definition;
 mod earthdistance;
 mod fuzzystrmatch;
 mod hstore;
+pub mod indexes;
 pub mod intarray;
+mod lo;
 mod ltree;
 pub mod moddatetime;
 pub(crate) mod pgcrypto;
@@ -36,14 +36,16 @@ use crate::{BaseType, DataType};
 
 /// All of them.
 pub static EXTENSIONS: &[&AvailableExtension] = &[
-    &btree_gin::EXTENSION,
-    &btree_gist::EXTENSION,
+    &indexes::bloom::EXTENSION,
+    &indexes::btree_gin::EXTENSION,
+    &indexes::btree_gist::EXTENSION,
     &citext::EXTENSION,
     &cube::EXTENSION,
     &earthdistance::EXTENSION,
     &fuzzystrmatch::EXTENSION,
     &hstore::EXTENSION,
     &intarray::EXTENSION,
+    &lo::EXTENSION,
     &ltree::EXTENSION,
     &moddatetime::EXTENSION,
     &pgcrypto::EXTENSION,

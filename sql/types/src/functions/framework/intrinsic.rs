@@ -158,7 +158,7 @@ pub enum Intrinsic {
     SortKey,
     /// A function of its argument's type or collation, which an untyped literal does not have.
     TypeOf,
-    /// `pg_current_snapshot`, which needs the statement that calls it.
+    /// A function that needs the statement that calls it, such as `pg_current_snapshot` or `lo_get`.
     Snapshot,
     /// `generate_series`
     Series,
@@ -324,7 +324,7 @@ impl Intrinsic {
             "length" | "char_length" | "character_length" => Self::Length,
             "octet_length" => Self::OctetLength,
             "substr" | "substring" => Self::Substring,
-            "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
+            "pg_current_snapshot" | "txid_current_snapshot" | "lo_get" | "lo_open" => Self::Snapshot,
             "pg_typeof" | "pg_collation_for" => Self::TypeOf,
             "generate_series" => Self::Series,
             "sort key" => Self::SortKey,

@@ -64,6 +64,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::system::session::FUNCTIONS,
     crate::functions::system::usage::FUNCTIONS,
     crate::functions::system::ingest::FUNCTIONS,
+    crate::functions::system::large_object::FUNCTIONS,
     crate::functions::extensions::cron::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,
 ];

@@ -154,5 +154,5 @@ pub(crate) fn decode_base64(from: &str) -> Result<Vec<u8>> {
 fn encoding(name: &str, side: &str) -> Result<Encoding> {
     let unknown =
         || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {side} encoding name \"{name}\""));
-    Encoding::find(name).map(|found| found.0).ok_or_else(unknown)
+    Encoding::find(name).map(|found| found.0).ok_or_else(|| Encoding::refusal(name, unknown()))
 }

@@ -6,6 +6,7 @@ pub(crate) mod check;
 pub(crate) mod hierarchy;
 pub mod information;
 pub mod ingest;
+pub mod large_object;
 pub(crate) mod locator;
 pub(crate) mod privileges;
 pub mod replication;

@@ -1,11 +1,11 @@
 //! The extension `btree_gin`: GIN operator classes whose one term is the value.
 
-use super::AvailableExtension;
+use crate::functions::extensions::AvailableExtension;
 
 /// The classes of an access method that index the values of these types as they are.
 macro_rules! scalar_classes {
     ($method:literal: $($base:ident $name:literal,)*) => {
-        &[$(super::ClassDefinition::new($method, $name, crate::DataType::new(crate::BaseType::$base), super::ClassEntries::Scalar),)*]
+        &[$(crate::functions::extensions::ClassDefinition::new($method, $name, crate::DataType::new(crate::BaseType::$base), crate::functions::extensions::ClassEntries::Scalar),)*]
     };
 }
 pub(super) use scalar_classes;

@@ -3,8 +3,8 @@
 
 use alluvium_base::error::Result;
 
-use super::AvailableExtension;
 use super::btree_gin::scalar_classes;
+use crate::functions::extensions::AvailableExtension;
 use crate::functions::framework::define::scalar;
 use crate::functions::{EvalContext, Overloads, ScalarFunction};
 use crate::{DataType as T, Datum};

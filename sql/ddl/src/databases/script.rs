@@ -1,4 +1,4 @@
-//! Installation of `earthdistance`, whose domain and functions are ordinary ones that `earthdistance.sql` creates.
+//! Installation of `earthdistance` and `lo`, whose domains and functions are ordinary ones that a script creates.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::security::acl::Securable;
@@ -12,18 +12,29 @@ use super::extension::{find, run_in_script};
 use crate::DdlContext;
 use crate::transaction::DdlTransaction;
 
-/// Runs the script for a schema, and returns the objects that it has created, in the order of their creation.
-pub(super) fn install(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
+fn quoted(work: &DdlTransaction<'_>, schema: Oid) -> Result<String> {
+    let name = work.catalog.schema_name(schema);
+    name.map(quote_identifier).ok_or_else(|| SqlError::internal("an extension has no schema"))
+}
+
+pub(super) fn install_earthdistance(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
+    let (own, cube) = (quoted(work, schema)?, quoted(work, find(work, cube::EXTENSION.name)?.schema)?);
+    install(work, schema, &format!(include_str!("earthdistance.sql"), own = own, cube = cube))
+}
+
+pub(super) fn install_lo(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
+    let own = quoted(work, schema)?;
+    install(work, schema, &format!(include_str!("lo.sql"), own = own))
+}
+
+/// Runs a script for a schema, and returns the objects that it has created, in the order of their creation.
+fn install(work: &mut DdlTransaction<'_>, schema: Oid, script: &str) -> Result<Vec<ExtensionMember>> {
     let before = work.catalog.clone();
-    let quoted = |schema| {
-        before.schema_name(schema).map(quote_identifier).ok_or_else(|| SqlError::internal("an extension has no schema"))
-    };
-    let (own, cube) = (quoted(schema)?, quoted(find(work, cube::EXTENSION.name)?.schema)?);
     // No object of a schema that others can write is found without its name.
     let (search_path, notices) = (["pg_catalog".to_owned()], Mutex::default());
     let spill_space = work.context.spill_space.clone();
     let context = DdlContext { notices: &notices, search_path: &search_path, spill_space, ..*work.context };
-    for parsed in &alluvium_syntax::parse(&format!(include_str!("earthdistance.sql"), own = own, cube = cube))? {
+    for parsed in &alluvium_syntax::parse(script)? {
         let Statement::Ddl(statement) = &parsed.ast else { return Err(SqlError::internal("the script has only DDL")) };
         run_in_script(work, &context, statement)?;
     }

@@ -3,10 +3,10 @@
 use alluvium_base::error::Result;
 use alluvium_types::text::quote_identifier;
 
-use super::SystemContext;
-use super::rows::{Rows, acl_items, row, system_views};
 use crate::security::acl::{Acl, AclEntry, PUBLIC_ROLE, Privileges, Securable};
 use crate::security::predefined::is_predefined;
+use crate::system::SystemContext;
+use crate::system::rows::{Rows, acl_items, row, system_views};
 use crate::{Catalog, Relation};
 
 system_views! { "pg_catalog"
@@ -39,7 +39,7 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let kind = if defaults.schema == 0 { defaults.kind } else { Securable::Column };
             let acl = context.catalog.acl_items(kind, role.oid, &defaults.privileges, None);
             row!(rows,
-                oid: super::relations::derived_oid(role.oid, number as u32), defaclrole: role.oid,
+                oid: crate::system::relations::derived_oid(role.oid, number as u32), defaclrole: role.oid,
                 defaclnamespace: defaults.schema, defaclobjtype: letter, defaclacl: acl_items(acl));
         }
     }
@@ -109,7 +109,7 @@ fn alluvium_maintainers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 }
 
 /// A label for each grant of MAINTAIN: the words of its GRANT after TO.
-pub(super) fn maintain_labels(catalog: &Catalog) -> impl Iterator<Item = (Relation, String)> + '_ {
+pub(crate) fn maintain_labels(catalog: &Catalog) -> impl Iterator<Item = (Relation, String)> + '_ {
     maintainers(catalog).into_iter().filter_map(|(relation, entry)| {
         let name = |oid| catalog.role(oid).map(|role| quote_identifier(&role.name));
         let mut label = if entry.grantee == PUBLIC_ROLE { "PUBLIC".to_owned() } else { name(entry.grantee)? };

@@ -2,12 +2,12 @@
 
 use alluvium_base::error::Result;
 
-use super::SystemContext;
-use super::listings::schema;
-use super::rows::{Rows, name_array, oid_array, row, system_views};
 use crate::PolicyCommand;
 use crate::security::acl::PUBLIC_ROLE;
 use crate::stored::Definition;
+use crate::system::SystemContext;
+use crate::system::listings::schema;
+use crate::system::rows::{Rows, name_array, oid_array, row, system_views};
 
 system_views! { "pg_catalog"
     3256 pg_policy = pg_policy {

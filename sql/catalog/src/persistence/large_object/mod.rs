@@ -1,0 +1,186 @@
+//! Large objects. Those of a database are the rows of one tree, of which the catalog has only the id.
+//!
+//! | key | value |
+//! |---|---|
+//! | 0, OID | [`Metadata`] as JSON |
+//! | 1, OID | the comment |
+//! | 2, OID, page number | up to [`PAGE_BYTES`] of the contents, as in `pg_largeobject` |
+//!
+//! Numbers are four bytes, big-endian. Missing pages, and the missing ends of pages, read as zeros. The last page gives the size.
+//!
+//! Every writer of an object holds the row lock of its metadata ([`lock`]), and then writes in a statement that sees the last holder's
+//! commit. A role that an object is to name is locked against DROP ROLE by [`lock_role`].
+
+mod contents;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, Store, Transaction, WaitPolicy};
+use alluvium_base::supervision;
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use self::contents::{MAX_BYTES, PAGE_BYTES};
+use crate::security::acl::Securable;
+use crate::{Catalog, Grant, Oid, Privilege};
+
+/// The first byte of a key.
+#[derive(Clone, Copy)]
+enum Part {
+    Metadata = 0,
+    Comment = 1,
+    Page = 2,
+}
+
+fn key(part: Part, oid: Oid) -> Vec<u8> {
+    [&[part as u8][..], &oid.to_be_bytes()].concat()
+}
+
+fn damaged(what: impl std::fmt::Display) -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("large object is damaged: {what}"))
+}
+
+/// The number at a position of a key.
+fn number_at(key: &[u8], at: usize) -> Result<u32> {
+    let bytes = key.get(at..).and_then(|rest| rest.first_chunk());
+    bytes.map(|bytes| u32::from_be_bytes(*bytes)).ok_or_else(|| damaged(format_args!("key {key:02x?}")))
+}
+
+/// 42704.
+pub fn undefined(oid: Oid) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("large object {oid} does not exist"))
+}
+
+/// A row of `pg_largeobject_metadata`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Metadata {
+    pub owner: Oid,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub privileges: Vec<Grant>,
+}
+
+impl Metadata {
+    fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("metadata has only names and numbers").into()
+    }
+
+    /// Reads the stored form. XX001 if it is damaged.
+    fn decode(bytes: &[u8]) -> Result<Self> {
+        serde_json::from_slice(bytes).map_err(damaged)
+    }
+
+    /// The newest committed metadata of an object, outside any snapshot.
+    pub fn newest(store: &dyn Store, tree: TreeId, oid: Oid) -> Result<Option<Self>> {
+        store.get_newest(tree, &key(Part::Metadata, oid))?.map(|value| Self::decode(&value)).transpose()
+    }
+
+    /// Whether a role has a privilege on the object.
+    pub fn allows(&self, catalog: &Catalog, role: Oid, privilege: Privilege) -> bool {
+        catalog.allows(role, Securable::LargeObject, self.owner, &self.privileges, privilege)
+    }
+
+    /// Whether a role is its owner, or has been granted something.
+    pub fn names(&self, role: Oid) -> bool {
+        self.owner == role || self.privileges.iter().any(|grant| grant.grantee == role)
+    }
+}
+
+/// Locks an object, which need not exist, against other writers until the transaction ends.
+pub fn lock(transaction: &dyn Transaction, tree: TreeId, oid: Oid) -> Result<()> {
+    transaction.lock_key(tree, &key(Part::Metadata, oid))
+}
+
+/// Locks the use of a role by large objects: [`RowLockMode::KeyShare`] to name it in one, [`RowLockMode::Exclusive`] to find them all.
+/// This is not the role's own lock, so that ALTER ROLE does not wait for transactions that create objects.
+pub fn lock_role(statement: &Statement, store: &dyn Store, role: Oid, mode: RowLockMode) -> Result<()> {
+    // No kind of catalog row has this number.
+    let name = [&[0xFE][..], &role.to_be_bytes()].concat();
+    statement.lock_name(store.catalog_tree(), &name, mode, WaitPolicy::Block).map(drop)
+}
+
+/// The large objects of a database, as a statement reads and writes them.
+#[derive(Clone, Copy)]
+pub struct LargeObjects<'a> {
+    pub statement: &'a Statement,
+    /// See [`Catalog::large_objects`].
+    pub tree: TreeId,
+}
+
+impl LargeObjects<'_> {
+    /// The metadata of an object, if it exists.
+    pub fn find(self, oid: Oid) -> Result<Option<Metadata>> {
+        self.statement.get(self.tree, &key(Part::Metadata, oid))?.map(|value| Metadata::decode(&value)).transpose()
+    }
+
+    /// The same, or 42704.
+    pub fn metadata(self, oid: Oid) -> Result<Metadata> {
+        self.find(oid)?.ok_or_else(|| undefined(oid))
+    }
+
+    /// Creates an object, or replaces its metadata.
+    pub fn put_metadata(self, oid: Oid, metadata: &Metadata) -> Result<()> {
+        self.statement.put(self.tree, &key(Part::Metadata, oid), metadata.encode())
+    }
+
+    /// Sets or removes the comment.
+    pub fn put_comment(self, oid: Oid, text: Option<&str>) -> Result<()> {
+        match text {
+            Some(text) => self.statement.put(self.tree, &key(Part::Comment, oid), text.to_owned().into()),
+            None => self.statement.delete(self.tree, &key(Part::Comment, oid)),
+        }
+    }
+
+    /// Deletes an object with its comment and its contents.
+    pub fn unlink(self, oid: Oid) -> Result<()> {
+        self.statement.delete(self.tree, &key(Part::Metadata, oid))?;
+        self.put_comment(oid, None)?;
+        self.delete_pages_from(oid, 0)
+    }
+
+    /// The metadata of one object or of all, by OID.
+    pub fn list(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, Metadata)>> + Send + use<>> {
+        self.entries(Part::Metadata, only, |key, value| Ok((number_at(key, 1)?, Metadata::decode(value)?)))
+    }
+
+    /// The comments of one object or of all, by OID.
+    pub fn comments(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, String)>> + Send + use<>> {
+        self.entries(Part::Comment, only, |key, value| {
+            Ok((number_at(key, 1)?, std::str::from_utf8(value).map_err(damaged)?.to_owned()))
+        })
+    }
+
+    /// The pages of one object or of all, each with its OID and its number.
+    pub fn pages(self, only: Option<Oid>) -> Result<impl Iterator<Item = Result<(Oid, u32, Bytes)>> + Send + use<>> {
+        self.entries(Part::Page, only, |key, value| {
+            Ok((number_at(key, 1)?, number_at(key, 5)?, Bytes::copy_from_slice(value)))
+        })
+    }
+
+    fn entries<T>(
+        self,
+        part: Part,
+        only: Option<Oid>,
+        decode: fn(&[u8], &[u8]) -> Result<T>,
+    ) -> Result<impl Iterator<Item = Result<T>> + Send + use<T>> {
+        let prefix = only.map_or_else(|| vec![part as u8], |oid| key(part, oid));
+        let mut cursor = self.statement.scan(self.tree, KeyRange::prefix(prefix.into()), Direction::Forward)?;
+        Ok(std::iter::from_fn(move || match supervision::poll().and_then(|()| cursor.advance()) {
+            Ok(found) => found.then(|| decode(cursor.key(), cursor.value())),
+            Err(error) => Some(Err(error)),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_stable_and_damage_is_found() {
+        let stored = br#"{"owner":10,"privileges":[{"grantee":0,"grantor":10,"privileges":[["Select",false]]}]}"#;
+        assert_eq!(Metadata::decode(stored).unwrap().encode(), stored[..]);
+        assert_eq!(Metadata::decode(&stored[..20]).unwrap_err().code(), "XX001");
+        assert_eq!(key(Part::Comment, 0x0102_0304), [1, 1, 2, 3, 4]);
+        assert_eq!(number_at(&key(Part::Page, 7), 5).unwrap_err().code(), "XX001");
+    }
+}

@@ -1,0 +1,4 @@
+//! System views of privileges and policies.
+
+pub(super) mod policies;
+pub(super) mod privileges;
