@@ -112,6 +112,12 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         ctl.read(line, part);
     }
 
+    query(primary, "CREATE TABLE wide AS SELECT generate_series(1, 2000) AS n; ANALYZE wide");
+    query(primary, "SELECT * FROM wide WHERE n = 7");
+    let advice = ctl.read("indexes advise", "CREATE INDEX ON public.wide USING btree (n);");
+    let verify = format!("indexes verify {}", advice["missing"][0]["id"].as_str().expect("an ID"));
+    assert!(ctl.read(&verify, "FROM wide WHERE n = $1")["statements"][0]["after"].is_object());
+
     let client = connect(&config(primary)).await;
     let pid: i32 = client.query_one("SELECT pg_backend_pid()", &[]).await.expect("it runs").get(0);
     client.batch_execute("SELECT pg_create_logical_replication_slot('waiting', 'pgoutput')").await.expect("a slot");
@@ -163,6 +169,7 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     // A token that may only read changes nothing by the routes of log nodes, archive, shards and tokens.
     let reader = Ctl { api: ctl.api.clone(), token_file: format!("{secrets}/reader-token"), lines: RefCell::default() };
     reader.run("status");
+    reader.refuses(&verify, "read-only");
     for line in ["log add 9 a:1", "log remove 1", "log abandon-archive", "shard split", "shard move 0 a", "shard scrub"]
     {
         reader.refuses(line, "read-only");

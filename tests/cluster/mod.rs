@@ -1,6 +1,7 @@
 //! Clusters of processes, and their operation.
 
 pub(crate) mod admin_ports;
+pub(crate) mod advisor;
 pub(crate) mod backpressure;
 pub(crate) mod branches;
 pub(crate) mod compactors;

@@ -155,7 +155,7 @@ impl Backend for ClusterTiers {
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody> {
         match &self.reach {
             Reach::Remote { cluster, .. } => node_api::ask(&cluster.secret, admin_address, question).await,
-            Reach::Local(_) => observed::answer(question.clone()).await,
+            Reach::Local(_) => observed::answer(question.clone(), None).await,
         }
     }
 

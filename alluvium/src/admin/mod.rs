@@ -1,6 +1,7 @@
 //! The admin port: `control`'s API over the tiers of this process.
 
 pub mod activity;
+pub mod advisor;
 pub mod console;
 pub mod flows;
 pub mod node_api;

@@ -36,7 +36,7 @@ pub fn router(secret: Secret, access: Access) -> Router {
         let unknown = |error| {
             ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", format!("invalid admin API request: {error}"))
         };
-        let answer = observed::answer(serde_json::from_slice(&body).map_err(unknown)?).await?;
+        let answer = observed::answer(serde_json::from_slice(&body).map_err(unknown)?, Some(&secret)).await?;
         Ok::<Response, ErrorBody>(([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response())
     };
     Router::new().route(PATH, post(handler))

@@ -17,6 +17,7 @@ use alluvium_control::console::{
 };
 use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
 use alluvium_storage::{PageNo, TreeId};
+use alluvium_transport::secret::Secret;
 use alluvium_wire::{Hosted, OtherBranches};
 use axum::http::StatusCode;
 use parking_lot::Mutex;
@@ -89,8 +90,11 @@ pub fn wait_name(wait: Option<Wait>) -> String {
     wait.map_or_else(|| "CPU".to_owned(), |wait| format!("{wait:?}"))
 }
 
-/// Answers a question, on a thread that may wait for pages.
-pub async fn answer(question: Question) -> Result<Value, ErrorBody> {
+/// Answers a question, on a thread that may wait for pages. `secret`: the cluster token, if other processes ask.
+pub async fn answer(question: Question, secret: Option<&Secret>) -> Result<Value, ErrorBody> {
+    if let Question::Advisor { branch, database, asked } = question {
+        return super::advisor::answer(secret, &branch, &database, asked).await;
+    }
     let failed = |code, status: &str, message: &str| Err(ErrorBody::new(code, status, message));
     let answered = match host(&question).await {
         Ok(_hosted) => tokio::task::spawn_blocking(move || answer_now(&question)).await,
@@ -109,7 +113,12 @@ pub async fn answer(question: Question) -> Result<Value, ErrorBody> {
 /// Starts the compute of a branch whose tables are asked for, if that is this process's task. It runs while the result is held.
 async fn host(question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
     let Question::Tables { branch, .. } = question else { return Ok(None) };
-    let others = all().iter().filter(|found| *found.branch != **branch).find_map(|found| found.other_branches.clone());
+    host_branch(branch).await
+}
+
+/// The same for any branch.
+pub(super) async fn host_branch(branch: &str) -> Result<Option<Arc<Hosted>>, SqlError> {
+    let others = all().iter().filter(|found| *found.branch != *branch).find_map(|found| found.other_branches.clone());
     match others {
         Some(others) if matches!(others.instance(branch).await, Ok(None)) => others.host(branch).await.map(Some),
         _ => Ok(None),
@@ -140,6 +149,7 @@ fn answer_now(question: &Question) -> Result<Value, SqlError> {
             json!(newest.map(|observed| observed.affected(pages)))
         }
         Question::Flows { branch } => json!(super::flows::of_branch(branch.as_deref())?),
+        Question::Advisor { .. } => return Err(SqlError::internal("the advisor answers its own questions")),
         Question::History { after } => {
             let intervals: Vec<Interval> =
                 HISTORY.lock().after(*after).take(MAX_HISTORY_TIMES).flatten().cloned().collect();

@@ -10,6 +10,7 @@ import { showConnection } from "./connect.js";
 import { editor } from "./editor/editor.js";
 import { events } from "./cluster/events.js";
 import { counted, shortName } from "./format.js";
+import { advisor } from "./insights/advisor.js";
 import { insights, monitoring } from "./insights/insights.js";
 import { nodes, processStatus } from "./cluster/nodes.js";
 import { overview } from "./overview.js";
@@ -33,6 +34,7 @@ const BRANCH_PAGES = {
   sessions: ["Sessions", sessions],
   replication: ["Replication", replication],
   insights: ["Query insights", insights],
+  advisor: ["Index advisor", advisor],
   monitoring: ["Monitoring", monitoring],
 };
 const PAGES = { ...CLUSTER_PAGES, ...BRANCH_PAGES };

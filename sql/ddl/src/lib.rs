@@ -64,6 +64,7 @@ use parking_lot::Mutex;
 
 pub use self::catalog_update::{WritableColumn, update_catalog};
 pub use self::drop::temporary::repair_temporary_objects;
+pub use self::indexes::hypothetical::define_hypothetical_index;
 pub use self::indexes::purge::{Purged, purge_index};
 pub use self::indexes::vector_steps::{count_pending, run_vector_step, settle_temporary_index};
 pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};

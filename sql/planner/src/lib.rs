@@ -62,6 +62,7 @@ mod recheck;
 mod rewrite;
 mod statistics;
 pub mod stored;
+pub mod what_if;
 
 use std::sync::Arc;
 
@@ -124,6 +125,8 @@ pub(crate) struct Planner<'c> {
     lookup_columns: ColumnSet,
     /// The subtree is planned for a top-N sort by a distance: see [`paths::nearest`].
     is_approximate: bool,
+    /// Present if the plan is only shown or costed.
+    what_if: Option<&'c what_if::WhatIf<'c>>,
 }
 
 impl<'c> Planner<'c> {
@@ -150,6 +153,7 @@ impl<'c> Planner<'c> {
             has_barriers: false,
             lookup_columns: ColumnSet::default(),
             is_approximate: false,
+            what_if: None,
         }
     }
 }
@@ -173,7 +177,7 @@ pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bou
 pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let mut bound = bound.clone();
     rewrite::known_values::put(&mut bound, values, &context.eval)?;
-    plan_assuming(bound, values, context)
+    plan_assuming(bound, values, None, context)
 }
 
 /// Plans a bound statement for all values of a class, with the estimates of `values`, which belong to it.
@@ -186,19 +190,25 @@ pub fn plan_for_class(
 ) -> Result<PlannedStatement> {
     let mut bound = bound.clone();
     classifier.decide_conditions(class, &mut bound.query.rel);
-    plan_assuming(bound, values, context)
+    plan_assuming(bound, values, None, context)
 }
 
 /// Plans a bound statement.
 pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
-    plan_assuming(bound, &[], context)
+    plan_assuming(bound, &[], None, context)
 }
 
-fn plan_assuming(bound: Bound, typical_values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
+fn plan_assuming(
+    bound: Bound,
+    typical_values: &[Datum],
+    what_if: Option<&what_if::WhatIf<'_>>,
+    context: &PlanContext<'_>,
+) -> Result<PlannedStatement> {
     let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations, .. } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
     let mut planner = Planner::new(context, columns, parameters);
+    planner.what_if = what_if;
     if ctes > 0 {
         rewrite::ctes::merge(&mut rel, &mut output);
     }

@@ -34,6 +34,7 @@ const _: fn(&Server) = check_fields!(
     plans,
     statements,
     usage,
+    samples,
     exported_snapshots,
     copies,
     stores,

@@ -66,6 +66,7 @@ pub struct SessionContext {
     pub(super) descriptors: Mutex<super::transactions::large_objects::descriptors::Descriptors>,
     /// The session as the server's usage counters know it.
     pub(super) usage: Arc<Source>,
+    pub(super) hypothetical: Mutex<super::monitoring::advisor::hypothetical::Hypothetical>,
     /// The statements that PREPARE has made, by name.
     pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::statements::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
@@ -163,6 +164,7 @@ impl SessionContext {
             planning: Mutex::default(),
             listed: Mutex::default(),
             sql_statements: Mutex::default(),
+            hypothetical: Mutex::default(),
             usage: Source::new(database, is_client, &activity.interrupt, &spill_space),
             cursors: Default::default(),
             descriptors: Mutex::default(),

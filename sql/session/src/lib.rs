@@ -91,6 +91,10 @@ pub use jobs::{JobRun, JobStatus, Scheduler};
 pub use maintenance::auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
 pub use maintenance::vector_indexes::{Lane, StepRound, VectorStepper};
 pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
+pub use monitoring::advisor::{
+    Advice, Advisor, HelpedStatement, Measurement, MissingIndex, UnneededIndex, Verification, VerifiedStatement,
+    Workload,
+};
 pub use monitoring::inspection::{IndexSize, NamedLock, RunningStatement, TableSize};
 pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
@@ -130,6 +134,7 @@ pub struct Server {
     plans: statements::plan_cache::PlanCache,
     statements: StatementStatistics,
     usage: monitoring::usage::UsageStatistics,
+    samples: monitoring::advisor::samples::Samples,
     exported_snapshots: transactions::snapshots::ExportedSnapshots,
     copies: copy::progress::RunningCopies,
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
@@ -166,6 +171,7 @@ impl Server {
             plans: statements::plan_cache::PlanCache::default(),
             statements: StatementStatistics::default(),
             usage: Default::default(),
+            samples: Default::default(),
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
             copies: Default::default(),

@@ -14,6 +14,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::framework::define::string;
+use alluvium_types::functions::system::index_advice::AdviceCall;
 use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation, TableAnalyses,
@@ -124,6 +125,7 @@ impl SessionFunctions for SessionContext {
                     _ => 0,
                 };
                 self.server.statements.reset([id(0), id(1), id(2)]);
+                self.server.samples.reset([id(0), id(1), id(2)]);
                 Ok(Datum::Null)
             }
             (F::PgStatReset | F::PgStatResetShared | F::PgStatResetSingleTableCounters, _) => {
@@ -333,6 +335,15 @@ impl SessionFunctions for SessionContext {
         context: &EvalContext,
     ) -> Result<Vec<alluvium_types::Row>> {
         self.measure_recall(index, (samples, neighbours), context)
+    }
+
+    fn index_advice(
+        self: Arc<Self>,
+        call: AdviceCall,
+        args: &[Datum],
+        context: &EvalContext,
+    ) -> Result<Vec<alluvium_types::Row>> {
+        self.answer_advice(call, args, context)
     }
 
     fn owe_vector_step(&self, table: u32, index: u32) {

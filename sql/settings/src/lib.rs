@@ -481,6 +481,24 @@ impl Settings {
         changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()
     }
 
+    /// The settings that another session needs to read a statement as this one does: the search path, those of planning that
+    /// every role may set, and those of applications.
+    pub fn for_replay(&self) -> Vec<(String, String)> {
+        let own = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
+            let changes_plans = ***text != *definition.default
+                && definitions::changes_plans(definition.name)
+                && (definition.effect, definition.context) == (Effect::Full, Context::User)
+                && !definition.is_transaction_mode()
+                && ![AS_OF, "alluvium.read_after"].contains(&definition.name);
+            changes_plans || definition.name == "search_path"
+        });
+        let own = own.map(|(definition, text)| (definition.name.to_owned(), text.to_string()));
+        let mut all: Vec<_> =
+            own.chain(self.current.custom.iter().map(|(name, text)| (name.clone(), text.to_string()))).collect();
+        all.sort();
+        all
+    }
+
     /// Settings changed since the last call that the client learns by ParameterStatus.
     pub fn take_changed_reports(&mut self) -> Vec<(&'static str, Arc<str>)> {
         let mut positions = std::mem::take(&mut self.changed_reports);

@@ -61,6 +61,8 @@ async fn an_operator_walks_through_the_console() {
         format!("CREATE SUBSCRIPTION \"{MARKUP}\" CONNECTION 'host=h' PUBLICATION p WITH (connect = false)");
     holder.batch_execute(&subscription).await.unwrap();
     holder.batch_execute(&format!("GRANT pg_read_history TO app; GRANT SELECT ON \"{MARKUP}\" TO app")).await.unwrap();
+    let visits = "CREATE TABLE visits AS SELECT generate_series(1, 2000) AS page; ANALYZE visits";
+    holder.batch_execute(&format!("{visits}; SELECT * FROM visits WHERE page = 7")).await.unwrap();
     let update = format!("UPDATE \"{MARKUP}\" SET n = 1");
     holder.batch_execute(&format!("BEGIN; {update}")).await.unwrap();
     let waiting = tokio::spawn(async move { waiter.batch_execute(&update).await });

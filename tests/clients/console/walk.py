@@ -52,6 +52,13 @@ def tables_and_insights(browser):
     browser.until("drawn charts", lambda: browser.evaluate("[...document.querySelectorAll('.plot img')].filter(i => i.naturalWidth).length == 2"))
 
 
+def advisor(browser):
+    browser.click("Index advisor")
+    browser.wait_for(".copyable", "CREATE INDEX ON public.visits USING btree (page);")
+    browser.click("Verify")
+    browser.wait_for("main .badge.good, main .badge.warn", "Measured gain")
+
+
 def sessions(browser):
     waiting = "//tr[contains(., 'waits for')]"
     browser.click("Sessions")
@@ -108,7 +115,7 @@ def other_pages(browser):
 
 
 with Browser(DRIVER_PORT) as browser:
-    for step in [sign_in, editor, tables_and_insights, sessions, branches, long_names, other_pages]:
+    for step in [sign_in, editor, tables_and_insights, advisor, sessions, branches, long_names, other_pages]:
         step(browser)
         assert browser.evaluate("document.querySelectorAll('img[onerror]').length") == 0, step.__name__
         assert not (errors := browser.errors()), (step.__name__, errors)

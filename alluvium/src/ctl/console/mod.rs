@@ -1,5 +1,6 @@
 //! The subcommands of `alluvium ctl` that show what the console shows. Each is one request to the admin API.
 
+mod indexes;
 mod print;
 
 use std::path::PathBuf;
@@ -113,6 +114,9 @@ pub enum ConsoleCommand {
         #[arg(long, env = "PGDATABASE", default_value = "postgres")]
         database: String,
     },
+    /// Finds missing and unneeded indexes, and measures the gain of missing ones.
+    #[command(subcommand)]
+    Indexes(indexes::IndexCommand),
     /// Shows load by statement and wait event, and cache hit rates.
     Insights(OfHistory),
     /// Summarizes each series of the console's charts.
@@ -183,6 +187,7 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), String> {
         ConsoleCommand::Tables { of, database } => {
             api.show(&of.path(&format!("/tables?database={}", percent_encoded(&database))), print::tables).await
         }
+        ConsoleCommand::Indexes(command) => indexes::run(command, api).await,
         ConsoleCommand::Insights(history) => api.show(&history.path("insights"), print::insights).await,
         ConsoleCommand::Charts(history) => api.show(&history.path("charts"), print::charts).await,
         ConsoleCommand::Sql(arguments) => sql(arguments, api).await,

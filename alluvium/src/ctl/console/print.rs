@@ -8,11 +8,11 @@ use crate::ctl::output::{cell, fields, printable, size, table};
 /// Statements that `ctl insights` shows.
 const TOP_STATEMENTS: usize = 20;
 
-fn list(value: &Value) -> &[Value] {
+pub fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-fn number(value: &Value) -> f64 {
+pub fn number(value: &Value) -> f64 {
     value.as_f64().unwrap_or(0.0)
 }
 

@@ -28,6 +28,7 @@ const FILES: &[(&str, &str)] = &files![
     "editor/editor.js",
     "editor/plan.js",
     "format.js",
+    "insights/advisor.js",
     "insights/insights.js",
     "main.js",
     "overview.js",

@@ -4,6 +4,7 @@
 //! Data about a branch is in the memory of its computes. This module asks them through a [`Backend`], and keeps a copy of their
 //! [`History`], so that it outlives a failover.
 
+pub mod advisor;
 mod assets;
 mod charts;
 mod damage;
@@ -97,6 +98,7 @@ pub struct Console {
     /// For each admin address, the time of the last interval that was copied from there.
     copied_until: tokio::sync::Mutex<HashMap<String, u64>>,
     sql_requests: Semaphore,
+    advisor: advisor::Permits,
 }
 
 type Shared = State<Arc<Console>>;
@@ -126,6 +128,7 @@ impl Console {
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
             copied_until: tokio::sync::Mutex::default(),
             sql_requests: Semaphore::new(MAX_SQL_REQUESTS),
+            advisor: advisor::Permits::default(),
         })
     }
 
@@ -150,6 +153,8 @@ impl Console {
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
             .route(&branch("replication"), get(replication::list_flows))
             .route(&branch("tables"), get(tables::list_tables))
+            .route(&branch("indexAdvice"), get(advisor::get_index_advice))
+            .route(&branch("indexAdvice:verify"), post(advisor::verify_indexes))
             .route(&branch("damage:repair"), post(damage::repair_damage))
             .route(&branch("insights"), get(insights::get_insights))
             .route(&branch("charts"), get(charts::list_charts))
@@ -170,6 +175,12 @@ impl Console {
                 tokio::time::sleep(MONITOR_EVERY).await;
             }
         };
+        let expiring = async {
+            while !self.expire_trials().await {
+                tokio::time::sleep(MONITOR_EVERY).await;
+            }
+            std::future::pending().await
+        };
         let copying = async {
             loop {
                 tokio::time::sleep(Duration::from_secs(INTERVAL_SECONDS)).await;
@@ -179,6 +190,7 @@ impl Console {
         tokio::select! {
             () = monitoring => {}
             () = copying => {}
+            () = expiring => {}
             () = self.backups.scrub_periodically() => {}
         }
     }
@@ -237,6 +249,8 @@ pub fn time_text(time_us: u64) -> String {
     sessions::terminate_session,
     replication::list_flows,
     tables::list_tables,
+    advisor::get_index_advice,
+    advisor::verify_indexes,
     damage::repair_damage,
     insights::get_insights,
     charts::list_charts,

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::advisor::AdvisorQuestion;
 use super::{Console, Interval, Signal};
 use crate::admin::ErrorBody;
 
@@ -35,6 +36,8 @@ pub enum Question {
     Affected { branch: String, pages: Vec<(u64, u64)> },
     /// Answered with the [`super::Flow`]s of the primary of one branch, or of all primaries there.
     Flows { branch: Option<String> },
+    /// Answered as the question of the index advisor says.
+    Advisor { branch: String, database: String, asked: AdvisorQuestion },
     /// Answered with the first intervals that end after this time (seconds since 1970); an empty list if there are none.
     History { after: u64 },
 }
@@ -67,6 +70,7 @@ impl Console {
         question: &Question,
     ) -> Result<T, ErrorBody> {
         let patience = if matches!(question, Question::Tables { .. }) { TABLES_TIMEOUT } else { ANSWER_TIMEOUT };
+        let patience = if let Question::Advisor { asked, .. } = question { asked.timeout() } else { patience };
         let answer = timeout(patience, self.backend.ask(&node.node.admin_address, question)).await;
         let answer = answer.map_err(|_| unavailable(format!("compute {} does not answer", node.name)))??;
         serde_json::from_value(answer).map_err(|error| unavailable(format!("compute {}: {error}", node.name)))

@@ -33,7 +33,7 @@ use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
 pub use large_objects::RowStream;
-pub use relations::{SEQUENCE_COLUMNS, derived_oid};
+pub use relations::{SEQUENCE_COLUMNS, derived_oid, describe_index};
 pub use routines::{
     DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
     function_signature,

@@ -376,46 +376,56 @@ fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.tables() {
-        for index in indexes_of(table) {
-            let columns = index.columns();
-            let valid = index.index.as_ref().is_none_or(|index| index.valid)
-                && context.catalog.is_index_complete(table, index.oid());
-            let data_type = |column: &crate::IndexColumn| index.attribute(column).1;
-            // An expression has no attribute number: 0.
-            let attribute = |column: &crate::IndexColumn| match column.expression() {
-                Some(_) => 0,
-                None => column.column as i16 + 1,
-            };
-            let included = index.included().iter().map(|at| *at as i16 + 1);
-            let definition = index.index.as_ref();
-            let show = |definition| context.deparse(|shown| shown.expression(definition, Some(table), false));
-            let keys = definition.iter().flat_map(|index| &index.expressions).map(|key| show(&key.definition));
-            let keys = keys.collect::<Result<Vec<_>>>()?;
-            let expressions = (!keys.is_empty()).then(|| keys.join(", "));
-            let predicate = definition.and_then(|index| index.predicate.as_ref()).map(show).transpose()?;
-            let option =
-                |column: &crate::IndexColumn| i16::from(column.descending) | i16::from(column.nulls_first) << 1;
-            row!(rows,
-                indexrelid: index.oid(), indrelid: table.oid,
-                indnatts: (columns.len() + index.included().len()) as i16,
-                indnkeyatts: columns.len() as i16, indisunique: index.unique(), indisprimary: index.is_primary(),
-                indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
-                indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
-                indisclustered: table.marks.clustered == Some(index.oid()),
-                indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid,
-                indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked())
-                    && !table.marks.unready.contains(&index.oid()),
-                indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
-                indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
-                indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value() && !index.is_prefix(at)) {
-                    Some(inverted) => crate::OperatorClass::of_column(inverted, table, at).map_or(0, |class| class.oid),
-                    None => operator_class(data_type(&columns[at]), index.class(at)),
-                })),
-                indoption: int2_vector(columns.iter().map(option)), indexprs: expressions,
-                indpred: predicate);
-        }
-    }
+    context.tables().flat_map(indexes_of).try_for_each(|index| add_index(context, &index, rows))
+}
+
+/// The values that `pg_index` would have in some of its columns, for an index that is not in the catalog.
+pub fn describe_index(context: &SystemContext<'_>, index: &TableIndex, columns: &[&str]) -> Result<Vec<Datum>> {
+    let view = VIEWS.iter().find(|view| view.name == "pg_index").expect("this module has pg_index");
+    let mut rows = Rows::new(view.oid, view.columns);
+    add_index(context, index, &mut rows)?;
+    let row = rows.finish().remove(0);
+    let position = |name: &&str| view.columns.iter().position(|(own, _)| own == name).expect("a column of pg_index");
+    Ok(columns.iter().map(|name| row[position(name)].clone()).collect())
+}
+
+fn add_index(context: &SystemContext<'_>, index: &TableIndex, rows: &mut Rows) -> Result<()> {
+    let table = &index.table;
+    let columns = index.columns();
+    let valid =
+        index.index.as_ref().is_none_or(|index| index.valid) && context.catalog.is_index_complete(table, index.oid());
+    let data_type = |column: &crate::IndexColumn| index.attribute(column).1;
+    // An expression has no attribute number: 0.
+    let attribute = |column: &crate::IndexColumn| match column.expression() {
+        Some(_) => 0,
+        None => column.column as i16 + 1,
+    };
+    let included = index.included().iter().map(|at| *at as i16 + 1);
+    let definition = index.index.as_ref();
+    let show = |definition| context.deparse(|shown| shown.expression(definition, Some(table), false));
+    let keys = definition.iter().flat_map(|index| &index.expressions).map(|key| show(&key.definition));
+    let keys = keys.collect::<Result<Vec<_>>>()?;
+    let expressions = (!keys.is_empty()).then(|| keys.join(", "));
+    let predicate = definition.and_then(|index| index.predicate.as_ref()).map(show).transpose()?;
+    let option = |column: &crate::IndexColumn| i16::from(column.descending) | i16::from(column.nulls_first) << 1;
+    row!(rows,
+        indexrelid: index.oid(), indrelid: table.oid,
+        indnatts: (columns.len() + index.included().len()) as i16,
+        indnkeyatts: columns.len() as i16, indisunique: index.unique(), indisprimary: index.is_primary(),
+        indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
+        indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
+        indisclustered: table.marks.clustered == Some(index.oid()),
+        indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid,
+        indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked())
+            && !table.marks.unready.contains(&index.oid()),
+        indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
+        indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
+        indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value() && !index.is_prefix(at)) {
+            Some(inverted) => crate::OperatorClass::of_column(inverted, table, at).map_or(0, |class| class.oid),
+            None => operator_class(data_type(&columns[at]), index.class(at)),
+        })),
+        indoption: int2_vector(columns.iter().map(option)), indexprs: expressions,
+        indpred: predicate);
     Ok(())
 }
 

@@ -37,6 +37,7 @@ pub(super) mod column {
     pub const FLOAT4_ARRAY: DataType = DataType::array_of(BaseType::Float4);
     pub const FLOAT8_ARRAY: DataType = DataType::array_of(BaseType::Float8);
     pub const INT2_ARRAY: DataType = DataType::array_of(BaseType::Int2);
+    pub const INT8_ARRAY: DataType = DataType::array_of(BaseType::Int8);
     pub const NAME_ARRAY: DataType = DataType::array_of(BaseType::Name);
     pub const OID_ARRAY: DataType = DataType::array_of(BaseType::Oid);
     pub const REGTYPE_ARRAY: DataType = DataType::array_of(BaseType::Regtype);
@@ -82,6 +83,12 @@ impl Rows {
             row[at] = value;
         }
         self.rows.push(row);
+    }
+
+    /// Adds rows that have all columns, in order.
+    pub fn extend(&mut self, rows: Vec<Row>) {
+        assert!(rows.iter().all(|row| row.len() == self.columns.len()), "a row has other columns than its view");
+        self.rows.extend(rows);
     }
 
     /// Sets the counters of the last row that have no value to 0, as PostgreSQL shows those that it does not track.

@@ -6,6 +6,7 @@
 use alluvium_base::error::Result;
 use alluvium_base::usage::{Counter, Counters};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_types::functions::system::index_advice::AdviceCall;
 use alluvium_types::{Datum, Numeric};
 
 use super::SystemContext;
@@ -123,6 +124,34 @@ system_views! { "pg_catalog"
         relid: OID, schemaname: NAME, relname: NAME, heap_blks_read: INT8, heap_blks_hit: INT8, idx_blks_read: INT8,
         idx_blks_hit: INT8, toast_blks_read: INT8, toast_blks_hit: INT8, tidx_blks_read: INT8, tidx_blks_hit: INT8
     }
+    12980 alluvium_missing_indexes = missing_indexes {
+        relid: OID, schemaname: NAME, relname: NAME, definition: TEXT, gain_ms: FLOAT8, gain_share: FLOAT8,
+        write_ms: FLOAT8, bytes: INT8, queryids: INT8_ARRAY, statements: TEXT_ARRAY
+    }
+    12981 alluvium_unneeded_indexes = unneeded_indexes {
+        indexrelid: OID, schemaname: NAME, relname: NAME, indexrelname: NAME, reason: TEXT, covered_by: NAME,
+        idx_scan: INT8, bytes: INT8, counted_since: TIMESTAMPTZ
+    }
+    12982 alluvium_statement_samples = statement_samples {
+        userid: OID, queryid: INT8, query: TEXT, parameters: TEXT_ARRAY, settings: TEXT_ARRAY
+    }
+}
+
+/// The views of the index advisor, which the session computes.
+fn add_advice(call: AdviceCall, context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    context.eval.session.clone().index_advice(call, &[], context.eval).map(|found| rows.extend(found))
+}
+
+fn missing_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    add_advice(AdviceCall::Missing, context, rows)
+}
+
+fn unneeded_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    add_advice(AdviceCall::Unneeded, context, rows)
+}
+
+fn statement_samples(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    add_advice(AdviceCall::Samples, context, rows)
 }
 
 /// The counters of a table or an index, by its OID.

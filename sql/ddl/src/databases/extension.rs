@@ -86,6 +86,7 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
         Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
         Some(Script::Earth) => extension.members = super::script::install_earthdistance(work, schema)?,
         Some(Script::LargeObject) => extension.members = super::script::install_lo(work, schema)?,
+        Some(Script::HypotheticalViews) => extension.members = super::hypopg::install(work, &extension)?,
         None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod database;
 pub(crate) mod extension;
+mod hypopg;
 mod pg_cron;
 pub(crate) mod schema;
 mod script;

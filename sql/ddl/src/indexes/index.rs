@@ -46,20 +46,7 @@ const NO_CLASS_HINT: &str =
 
 /// CREATE INDEX. Readers go on; without CONCURRENTLY, writers wait until the transaction ends.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
-    let method = work.index_method(statement.method.as_ref())?;
-    require_btree(method, statement.unique, "unique indexes")?;
-    require_btree(
-        method,
-        !statement.include.is_empty() && !matches!(method, IndexMethod::Gist | IndexMethod::SpGist),
-        "included columns",
-    )?;
-    require_btree(
-        method,
-        matches!(method, IndexMethod::Hash | IndexMethod::SpGist) && statement.keys.len() > 1,
-        "multicolumn indexes",
-    )?;
-    let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
-    options::require_default_tablespace(statement.tablespace.as_ref())?;
+    let (method, options) = work.index_options(statement)?;
     let table_name = qualified(&statement.table.name, work)?;
     // Both conflict with themselves: two builds on a table would both rewrite its descriptor.
     let mode =
@@ -71,23 +58,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     }
     work.require_unused(&table, "CREATE INDEX")?;
     work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;
-    let mut index = Index {
-        table: table.oid,
-        unique: statement.unique,
-        nulls_not_distinct: statement.nulls_not_distinct,
-        valid: true,
-        method,
-        options,
-        ..Index::default()
-    };
-    for (at, column) in statement.keys.iter().enumerate() {
-        let is_prefix = method.is_vector() && at + 1 < statement.keys.len();
-        work.add_key(&table, column, is_prefix, &mut index)?;
-    }
-    check_vector_index(&table, &index)?;
-    check_vector_options(&index)?;
-    index.include = statement.include.iter().map(|element| included_column(&table, element)).collect::<Result<_>>()?;
-    work.finish_index(&table, statement.predicate.as_ref(), &mut index)?;
+    let mut index = work.described_index(statement, &table, method, options)?;
     let name = match &statement.name {
         Some(name) => {
             let name = name.name.clone();
@@ -200,6 +171,54 @@ pub(crate) fn operator_class(class: &str, data_type: DataType, eval: &EvalContex
 }
 
 impl DdlTransaction<'_> {
+    /// The method and the storage parameters of CREATE INDEX, with the checks that need no table.
+    pub fn index_options(&self, statement: &CreateIndex) -> Result<(IndexMethod, Vec<String>)> {
+        let method = self.index_method(statement.method.as_ref())?;
+        require_btree(method, statement.unique, "unique indexes")?;
+        require_btree(
+            method,
+            !statement.include.is_empty() && !matches!(method, IndexMethod::Gist | IndexMethod::SpGist),
+            "included columns",
+        )?;
+        require_btree(
+            method,
+            matches!(method, IndexMethod::Hash | IndexMethod::SpGist) && statement.keys.len() > 1,
+            "multicolumn indexes",
+        )?;
+        let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
+        options::require_default_tablespace(statement.tablespace.as_ref())?;
+        Ok((method, options))
+    }
+
+    /// The descriptor of CREATE INDEX, without its name, its OID and its tree.
+    pub fn described_index(
+        &mut self,
+        statement: &CreateIndex,
+        table: &Table,
+        method: IndexMethod,
+        options: Vec<String>,
+    ) -> Result<Index> {
+        let mut index = Index {
+            table: table.oid,
+            unique: statement.unique,
+            nulls_not_distinct: statement.nulls_not_distinct,
+            valid: true,
+            method,
+            options,
+            ..Index::default()
+        };
+        for (at, column) in statement.keys.iter().enumerate() {
+            let is_prefix = method.is_vector() && at + 1 < statement.keys.len();
+            self.add_key(table, column, is_prefix, &mut index)?;
+        }
+        check_vector_index(table, &index)?;
+        check_vector_options(&index)?;
+        index.include =
+            statement.include.iter().map(|element| included_column(table, element)).collect::<Result<_>>()?;
+        self.finish_index(table, statement.predicate.as_ref(), &mut index)?;
+        Ok(index)
+    }
+
     /// The method of a name. Those of an extension exist only with it.
     pub fn index_method(&self, name: Option<&Ident>) -> Result<IndexMethod> {
         let name = name.map_or("btree", |name| &name.name);

@@ -2,6 +2,7 @@
 
 pub(crate) mod build;
 mod handover;
+pub(crate) mod hypothetical;
 pub(crate) mod index;
 pub(crate) mod online_index;
 pub(crate) mod progress;

@@ -1,6 +1,7 @@
 //! Activity, statistics and logging of sessions, and signals between them.
 
 pub(crate) mod activity;
+pub(crate) mod advisor;
 pub(crate) mod inspection;
 pub(crate) mod signals;
 pub(crate) mod statement_log;

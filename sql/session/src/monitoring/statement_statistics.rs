@@ -22,7 +22,7 @@ const MAX_PENDING_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shaped {
     text: Arc<str>,
-    id: i64,
+    pub(super) id: i64,
 }
 
 impl Shaped {
@@ -63,8 +63,8 @@ struct Pending {
 }
 
 impl StatementStatistics {
-    /// Adds an execution by a process.
-    pub(crate) fn add(&self, process: u32, shaped: &Shaped, call: &Call) {
+    /// Adds an execution by a process. Returns whether it is among the first few since the pending totals were merged.
+    pub(crate) fn add(&self, process: u32, shaped: &Shaped, call: &Call) -> bool {
         let &Call { role, database, is_nested, spent_us, rows, reads } = call;
         let ms = spent_us as f64 / 1e3;
         let pending = &mut *self.pending.lock(process);
@@ -91,9 +91,11 @@ impl StatementStatistics {
         totals.least_ms = totals.least_ms.min(ms);
         totals.most_ms = totals.most_ms.max(ms);
         totals.rows = totals.rows.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
+        let is_early = totals.calls <= super::advisor::samples::MAX_SAMPLES as i64;
         if pending.bytes > MAX_PENDING_BYTES {
             self.flush(pending);
         }
+        is_early
     }
 
     fn flush(&self, pending: &mut Pending) {
@@ -194,7 +196,7 @@ mod tests {
     fn those_that_run_most_stay() {
         let statistics = StatementStatistics::default();
         let often = Shaped::new("SELECT often");
-        (0..10).for_each(|_| statistics.add(1, &often, &call(1, 1.0, 1)));
+        (0..10).for_each(|_| _ = statistics.add(1, &often, &call(1, 1.0, 1)));
         for number in 0..2 * SHARDS * MAX_STATEMENTS {
             statistics.add(1, &Shaped::new(&format!("SELECT c{number}")), &call(1, 1.0, 1));
         }

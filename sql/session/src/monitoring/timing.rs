@@ -6,6 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_base::page_reads::PageReads;
 use alluvium_settings::TrackedStatements;
 
+use super::advisor::samples::Execution;
 use super::statement_statistics::{Call, Shaped};
 use crate::{Prepared, Session, SessionContext};
 
@@ -13,6 +14,7 @@ use crate::{Prepared, Session, SessionContext};
 pub(crate) struct Uncommitted {
     prepared: Arc<Prepared>,
     call: Call,
+    execution: Option<Execution>,
     /// The beginning of the commit, or of the wait for its durability.
     committing_since_us: Option<i64>,
 }
@@ -20,7 +22,14 @@ pub(crate) struct Uncommitted {
 impl Session {
     /// Counts a client's statement that has ended. One that a commit may follow is kept until [`Session::count_commit`].
     #[inline]
-    pub(crate) fn count_statement(&mut self, prepared: Arc<Prepared>, spent_us: i64, rows: u64, reads: PageReads) {
+    pub(crate) fn count_statement(
+        &mut self,
+        portal: &str,
+        prepared: Arc<Prepared>,
+        spent_us: i64,
+        rows: u64,
+        reads: PageReads,
+    ) {
         let context = &self.context;
         if context.settings.lock().typed().tracked_statements == TrackedStatements::None {
             return;
@@ -29,9 +38,10 @@ impl Session {
         let has_committed = self.commit_lsn.is_some();
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
-            self.uncommitted = Some(Uncommitted { prepared, call, committing_since_us });
-        } else {
-            context.server.statements.add(context.activity.process, prepared.shaped(), &call);
+            let execution = self.execution_of(portal);
+            self.uncommitted = Some(Uncommitted { prepared, call, execution, committing_since_us });
+        } else if context.server.statements.add(context.activity.process, prepared.shaped(), &call) {
+            self.offer_sample(prepared.shaped(), self.execution_of(portal), &call);
         }
     }
 
@@ -56,9 +66,10 @@ impl Session {
     #[inline]
     pub(crate) fn count_without_commit(&mut self) {
         if self.uncommitted.is_some()
-            && let Some(Uncommitted { prepared, call, .. }) = self.uncommitted.take()
+            && let Some(Uncommitted { prepared, call, execution, .. }) = self.uncommitted.take()
+            && self.context.server.statements.add(self.context.activity.process, prepared.shaped(), &call)
         {
-            self.context.server.statements.add(self.context.activity.process, prepared.shaped(), &call);
+            self.offer_sample(prepared.shaped(), execution, &call);
         }
     }
 }

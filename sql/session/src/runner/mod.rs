@@ -119,7 +119,7 @@ impl StatementRunner for SessionContext {
 
 impl Runner {
     /// The runner of a session's transaction, for work that an execution asks for. Such work cannot be repeated.
-    fn of(context: Arc<SessionContext>) -> Result<Self> {
+    pub fn of(context: Arc<SessionContext>) -> Result<Self> {
         context.interrupt.suspension.forbid();
         let transaction =
             context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;

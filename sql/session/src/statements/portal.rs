@@ -47,6 +47,8 @@ pub struct Portal {
     pub(crate) plan: Option<Arc<CachedPlan>>,
     /// Where the named statement that it was bound from counts its plans.
     pub(crate) runs: Option<Arc<PlanRuns>>,
+    /// The statement and the values of an EXECUTE.
+    pub(crate) executed: Option<Box<(Arc<Prepared>, Arc<[Datum]>)>>,
     earlier_eval: Option<EarlierEval>,
     /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
     pub(crate) savepoints: usize,
@@ -380,7 +382,7 @@ impl Session {
             let space = tag.bytes().rposition(|byte| byte == b' ');
             let counted = space.and_then(|at| Some((&tag[..at], tag[at + 1..].parse::<u64>().ok()?)));
             if !prepared.unchecked {
-                self.count_statement(prepared, spent_us, counted.map_or(0, |(_, rows)| rows), reads);
+                self.count_statement(name, prepared, spent_us, counted.map_or(0, |(_, rows)| rows), reads);
             }
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
             if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {
@@ -720,6 +722,7 @@ impl Portal {
             is_bulk: false,
             plan: None,
             runs: None,
+            executed: None,
             earlier_eval: None,
             savepoints: 0,
             of_cursor: false,

@@ -88,7 +88,8 @@ impl Session {
         } else {
             let named = self.named_statement(&execute.name.name)?;
             let values = self.runner()?.execute_values(&named.prepared, execute, parsed)?;
-            self.portals.get_mut(portal).expect("still there").runs = Some(named.runs);
+            let own = self.portals.get_mut(portal).expect("still there");
+            (own.runs, own.executed) = (Some(named.runs), Some(Box::new((named.prepared.clone(), values.clone()))));
             (values, named.prepared)
         };
         let fetched = self.attempt(|session| session.first_fetch(portal, &prepared, values.clone(), limit, sink));

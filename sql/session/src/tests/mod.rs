@@ -3,6 +3,8 @@
 mod auto_analyze;
 mod barriers;
 mod estimates;
+mod hypothetical_indexes;
+mod index_advisor;
 mod load_memory;
 mod lookup_batches;
 mod notifications;

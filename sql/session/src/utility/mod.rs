@@ -286,6 +286,7 @@ impl Session {
                 self.context.unlock_all();
                 self.context.stop_listening_to_all();
                 self.context.sequences.lock().discard();
+                *self.context.hypothetical.lock() = Default::default();
                 self.context.settings_changed();
                 self.discard_temporary_objects()?;
             }
@@ -373,13 +374,15 @@ impl Runner {
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
-        let lines = alluvium_planner::explain(
-            &plan.planned,
-            &options,
-            actuals.as_ref(),
-            execution_us,
-            &self.context.eval_context(),
-        );
+        let lines = self.explain_hypothetical(&prepared, &parameters, &options)?.unwrap_or_else(|| {
+            alluvium_planner::explain(
+                &plan.planned,
+                &options,
+                actuals.as_ref(),
+                execution_us,
+                &self.context.eval_context(),
+            )
+        });
         let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
         Ok(lines.into_iter().map(|line| vec![value(line.into())]).collect())
     }

@@ -180,6 +180,15 @@ pub trait SessionFunctions: Send + Sync {
     ) -> Result<Vec<Row>> {
         Err(alluvium_base::error::SqlError::unsupported("measuring an index without a session"))
     }
+    /// The rows of a function of `hypopg`, or of a view of the index advisor.
+    fn index_advice(
+        self: Arc<Self>,
+        _call: system::index_advice::AdviceCall,
+        _args: &[Datum],
+        _: &EvalContext,
+    ) -> Result<Vec<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported("index advice without a session"))
+    }
     /// Notes that the running transaction has added a step's worth of pending entries to a vector index.
     fn owe_vector_step(&self, _table: u32, _index: u32) {}
     /// The session's interrupt, for threads that work for its statement.

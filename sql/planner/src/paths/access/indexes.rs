@@ -13,6 +13,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
 use crate::stored::BoundIndex;
+use crate::what_if::IndexChanges;
 
 /// An index that may be read.
 pub(super) struct IndexInfo {
@@ -73,9 +74,15 @@ impl IndexInfo {
 
 impl Planner<'_> {
     /// The indexes of a table, the primary key first.
-    pub(super) fn indexes(&self, scan: &Scan) -> impl Iterator<Item = IndexInfo> {
-        let secondary = scan.table.indexes.iter().filter(|index| index.valid && !index.has_stale_keys()).map(Some);
-        let all = scan.table.primary_key.iter().map(|_| None).chain(secondary);
+    pub(super) fn indexes<'a>(&'a self, scan: &'a Scan) -> impl Iterator<Item = IndexInfo> + 'a {
+        let changes: Option<&'a IndexChanges> = self.what_if.map(|what_if| what_if.changes);
+        let is_shown = move |oid| changes.is_none_or(|changes| !changes.hidden.contains(&oid));
+        let added =
+            changes.map_or(&[][..], |changes| &changes.added).iter().filter(|index| index.table == scan.table.oid);
+        let secondary = scan.table.indexes.iter().chain(added);
+        let secondary = secondary.filter(move |index| index.valid && !index.has_stale_keys() && is_shown(index.oid));
+        let primary = scan.table.primary_key.iter().filter(move |key| is_shown(key.oid));
+        let all = primary.map(|_| None).chain(secondary.map(Some));
         let is_enabled = self.scans.index || self.scans.bitmap;
         all.filter(move |_| is_enabled).filter_map(move |index| self.index_info(scan, index))
     }

@@ -8,8 +8,10 @@
 //! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
 //! | [`order`] | the order that an index gives, by its keys or by a distance |
 //! | [`vector`] | searches of vector indexes |
+//! | [`candidates`] | the indexes that a scan lacks, for the index advisor |
 //! | [`create`] | the plan of the path that was chosen |
 
+mod candidates;
 mod create;
 pub(crate) mod implication;
 mod indexes;
@@ -153,6 +155,9 @@ impl Planner<'_> {
             }
             indexes.push(index);
             ranges.push(searches);
+        }
+        if let Some(found) = self.what_if.and_then(|what_if| what_if.candidates.as_ref()) {
+            self.propose(matcher, demand.order, found)?;
         }
         let sets = self.key_sets(matcher, &indexes, &ranges)?;
         let by_key = ranges.iter().flatten().filter(|search| search.is_unique).map(|search| search.found);

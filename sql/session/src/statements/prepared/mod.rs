@@ -50,7 +50,7 @@ pub struct Prepared {
     /// The dependencies of its types and columns; `None` for a statement without a plan.
     dependencies: Option<Arc<PlanDependencies>>,
     /// The names of the parameters, in a nested statement.
-    variables: Option<Arc<Variables>>,
+    pub(crate) variables: Option<Arc<Variables>>,
     /// A CALL as it runs.
     pub(crate) call: OnceLock<Box<crate::nested::NestedStatement>>,
     /// The generic plans, newest first.
@@ -219,7 +219,7 @@ pub(crate) fn is_plannable(statement: &Statement) -> bool {
 }
 
 /// The tree to bind of a statement that must have a plan.
-fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
+pub(crate) fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
     plannable(&parsed.ast).ok_or_else(|| SqlError::internal("a utility statement has no plan"))
 }
 
@@ -332,7 +332,7 @@ impl Prepared {
 }
 
 /// Types that a client gave for parameters, zero for unspecified ones.
-fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType>>> {
+pub(crate) fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType>>> {
     let hinted = |&oid: &u32| match oid {
         0 | 705 => Ok(None),
         oid => DataType::from_oid(oid)

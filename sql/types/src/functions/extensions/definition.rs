@@ -117,6 +117,8 @@ pub enum Script {
     Earth,
     /// The domain `lo` and the trigger function `lo_manage`.
     LargeObject,
+    /// The views of `hypopg`.
+    HypotheticalViews,
 }
 
 /// Tables of OIDs, in the syntax of [`crate::functions::framework::oids`]. Stored operators and casts refer to these numbers, so

@@ -44,6 +44,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &earthdistance::EXTENSION,
     &fuzzystrmatch::EXTENSION,
     &hstore::EXTENSION,
+    &super::system::index_advice::HYPOPG,
     &intarray::EXTENSION,
     &lo::EXTENSION,
     &ltree::EXTENSION,

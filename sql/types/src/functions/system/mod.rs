@@ -4,6 +4,7 @@ pub(crate) mod administration;
 pub(crate) mod advisory;
 pub(crate) mod check;
 pub(crate) mod hierarchy;
+pub mod index_advice;
 pub mod information;
 pub mod ingest;
 pub mod large_object;

@@ -108,7 +108,10 @@ pub fn takes_variadic_array(name: &str, arguments: usize) -> bool {
 impl TableFunction {
     /// Whether a call may change something.
     pub fn is_volatile(&self) -> bool {
-        TABLE_FUNCTIONS.iter().any(|function| function.name == self.name)
+        TABLE_FUNCTIONS
+            .iter()
+            .chain(super::index_advice::HYPOPG.table_functions)
+            .any(|function| function.name == self.name)
     }
 
     pub(crate) fn is_variadic(&self) -> bool {

@@ -1,0 +1,268 @@
+//! Candidates for the index advisor: the indexes that would answer the conditions of one scan, or give the order that is wanted of it.
+//!
+//! The planner asks for the paths of a table with each set of join conditions and each useful order, so these are covered too. A
+//! proposal need not be good, or even usable: the advisor plans the statement with it.
+
+use std::cell::RefCell;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::access_method::{self, KeyColumn};
+use alluvium_catalog::terms::TermClass;
+use alluvium_catalog::{Index, IndexMethod, OperatorClass};
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::DataType;
+use alluvium_types::functions::{Intrinsic, Volatility};
+use alluvium_types::text::quote_identifier;
+
+use super::indexes::IndexKey;
+use super::matcher::{Matcher, terms};
+use crate::Planner;
+use crate::explain::deparse::{Names, deparse};
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::{ColumnId, Order, Scalar};
+use crate::plan::KeyMatch;
+use crate::rewrite::simplify::column;
+use crate::what_if::Candidate;
+
+/// The candidates of one statement.
+const MAX_CANDIDATES: usize = 64;
+/// The operands of one scan that are considered.
+const MAX_OPERANDS: usize = 12;
+/// The keys of a candidate for equalities, and those for an order.
+const MAX_KEYS_OF_A_KIND: usize = 3;
+/// The nodes of an indexed expression.
+const MAX_EXPRESSION_SIZE: usize = 12;
+/// The branches of an OR that are considered.
+const MAX_BRANCHES: usize = 4;
+
+/// A key of a candidate.
+#[derive(Clone)]
+struct Key {
+    expr: Scalar,
+    /// The operator class and the direction, each after a blank.
+    options: String,
+}
+
+impl Key {
+    fn of(expr: &Scalar) -> Self {
+        Self { expr: expr.clone(), options: String::new() }
+    }
+}
+
+/// The keys and the method of a candidate.
+type Shape = (IndexMethod, Vec<Key>);
+
+impl Planner<'_> {
+    /// Adds the candidates of a scan to `found`.
+    #[cold]
+    pub(super) fn propose(
+        &mut self,
+        matcher: Matcher<'_>,
+        order: &[Order],
+        found: &RefCell<Vec<Candidate>>,
+    ) -> Result<()> {
+        let mut shapes = self.shapes(matcher, order);
+        for predicate in matcher.predicates {
+            if let Scalar::Or(branches) = predicate
+                && branches.len() <= MAX_BRANCHES
+            {
+                for branch in branches {
+                    shapes.extend(self.shapes(Matcher { predicates: terms(branch), ..matcher }, &[]));
+                }
+            }
+        }
+        for (method, keys) in shapes {
+            if let Some(candidate) = self.candidate(matcher, method, keys)? {
+                let mut found = found.borrow_mut();
+                if found.len() < MAX_CANDIDATES && !found.contains(&candidate) {
+                    found.push(candidate);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// B-trees that begin with equalities and go on with a range or the order, and inverted indexes.
+    fn shapes(&self, matcher: Matcher<'_>, order: &[Order]) -> Vec<Shape> {
+        let (mut equal, mut ranged, mut shapes) = (Vec::new(), Vec::new(), Vec::new());
+        for operand in operands(matcher) {
+            let (key, own) = (index_key(operand, None), Key::of(operand.ordered_by().0));
+            match matcher.single(key.operand()) {
+                // Tests of NULL and of truth values seldom narrow a search, so they begin no longer key.
+                Some((_, KeyMatch::Null)) => shapes.push((IndexMethod::BTree, vec![own.clone()])),
+                Some(_) if key.column.data_type == DataType::BOOL => {
+                    shapes.push((IndexMethod::BTree, vec![own.clone()]));
+                }
+                Some((at, _)) => equal.push((self.selectivity(&matcher.predicates[at]), own.clone())),
+                None if self.key_list(matcher, &[key.operand()]).is_some() => ranged.push(own.clone()),
+                None => {
+                    let used = matcher.bounds(std::slice::from_ref(&key)).used;
+                    let is_pattern = used.iter().any(|(at, _)| is_like(&matcher.predicates[*at]));
+                    let by_bytes = is_pattern && self.context.catalog.has_collations();
+                    let options = if by_bytes { " text_pattern_ops" } else { "" }.to_owned();
+                    ranged.extend((!used.is_empty()).then(|| Key { options, ..own.clone() }));
+                }
+            }
+            let answers = |key: &[IndexKey], method: &dyn access_method::AccessMethod| {
+                let takes = |key: &KeyColumn, operator, value| method.answers(key, operator, value);
+                matcher.predicates.iter().any(|predicate| {
+                    matcher.operation(predicate, key, takes).is_some()
+                        || matcher.listed_operation(predicate, key, takes).is_some()
+                })
+            };
+            shapes.extend(self.inverted_shape(&own.expr, answers));
+        }
+        shapes.extend(order.first().and_then(|first| self.nearest_shape(matcher, &first.expr)));
+        equal.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let equal: Vec<Key> = equal.into_iter().map(|(_, key)| key).collect();
+        let ordered = order_keys(matcher, order, &equal);
+        let mut prefixes: Vec<&[Key]> = vec![&[]];
+        prefixes.extend(equal.chunks(1));
+        prefixes.extend((2..=equal.len().min(MAX_KEYS_OF_A_KIND)).map(|keys| &equal[..keys]));
+        for prefix in prefixes {
+            let tails = ranged.chunks(1).chain([&ordered[..ordered.len().min(1)], &ordered, &[]]);
+            shapes.extend(tails.map(|tail| (IndexMethod::BTree, [prefix, tail].concat())));
+        }
+        shapes
+    }
+
+    /// An index of the best operator class that `is_useful`: GIN before GiST, and `jsonb_path_ops`, which is smaller, before the default.
+    fn inverted_shape(
+        &self,
+        expr: &Scalar,
+        is_useful: impl Fn(&[IndexKey], &dyn access_method::AccessMethod) -> bool,
+    ) -> Option<Shape> {
+        let fitting = OperatorClass::all().iter().filter(|class| {
+            let index = Index { method: class.method, ..Index::default() };
+            matches!(class.method, IndexMethod::Gin | IndexMethod::Gist)
+                && !matches!(class.terms, TermClass::Scalar)
+                && class.accepts(expr.data_type())
+                && class.extension.is_none_or(|name| self.context.catalog.extension_schema(name).is_some())
+                && is_useful(&[index_key(expr, Some(class))], access_method::of(Some(&index)))
+        });
+        let class = fitting.min_by_key(|class| (class.method != IndexMethod::Gin, class.is_default))?;
+        let options = if class.is_default { String::new() } else { format!(" {}", class.name) };
+        Some((class.method, vec![Key { expr: expr.clone(), options }]))
+    }
+
+    /// An index that gives rows by a distance.
+    fn nearest_shape(&self, matcher: Matcher<'_>, distance: &Scalar) -> Option<Shape> {
+        let Scalar::Call { args, .. } = distance else { return None };
+        let operand = args.iter().find(|arg| is_indexable(arg, matcher.own))?;
+        self.inverted_shape(operand, |key, method| {
+            matcher.operation(distance, key, |key, operator, value| method.orders_by(key, operator, value)).is_some()
+        })
+    }
+
+    /// `None` if the primary key does the same.
+    fn candidate(
+        &mut self,
+        matcher: Matcher<'_>,
+        method: IndexMethod,
+        mut keys: Vec<Key>,
+    ) -> Result<Option<Candidate>> {
+        let (scan, catalog) = (matcher.scan, self.context.catalog.clone());
+        let primary = scan.table.primary_key.as_ref().map_or(&[][..], |key| &key.columns);
+        let is_primary = |keys: &[Key]| {
+            let is_own = |(key, at): (&Key, &usize)| {
+                key.options.is_empty() && matches!(key.expr, Scalar::Column { id, .. } if id == scan.first + at)
+            };
+            keys.len() <= primary.len() && keys.iter().zip(primary).all(is_own)
+        };
+        if keys.is_empty() || method == IndexMethod::BTree && is_primary(&keys) {
+            return Ok(None);
+        }
+        // Every entry ends with the primary key.
+        if let Some(end) = (1..keys.len()).find(|end| is_primary(&keys[*end..])) {
+            keys.truncate(end);
+        }
+        let layout: Vec<ColumnId> = scan.columns().collect();
+        let input: Vec<String> = scan.table.columns.iter().map(|column| quote_identifier(&column.name)).collect();
+        let (mut texts, mut has_constant) = (Vec::new(), false);
+        for Key { expr, options } in &keys {
+            let lowered = self.lower(expr, &layout)?;
+            let names = Names { input: &input, outer: &[], subplans: &|_| String::new(), eval: &self.context.eval };
+            let text = deparse(&lowered, &names);
+            texts.push(if matches!(expr, Scalar::Column { .. }) {
+                text + options
+            } else {
+                format!("({text}){options}")
+            });
+            has_constant |= expr.any(&|part| matches!(part, Scalar::Literal { .. }));
+        }
+        let mut table = scan.table.oid;
+        while let Some(parent) = catalog.table(table).and_then(|found| found.partition_of()) {
+            table = parent;
+        }
+        Ok(Some(Candidate { table, method: method.name(), keys: texts, has_constant }))
+    }
+}
+
+/// The distinct operands of the predicates that an index could hold, with their sort keys if they are compared by those.
+fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
+    let (mut found, mut sides) = (Vec::<&Scalar>::new(), Vec::new());
+    for predicate in matcher.predicates {
+        // The first branch has the keys of a list of rows, and the first key of a comparison of rows.
+        let first = if let Scalar::Or(branches) = predicate { branches.first() } else { Some(predicate) };
+        for term in first.into_iter().flat_map(terms) {
+            match term {
+                Scalar::Column { .. } => sides.push(term),
+                _ => term.for_each_child(&mut |side| sides.push(side)),
+            }
+        }
+    }
+    for side in sides {
+        let side = match side {
+            Scalar::Cast { expr, .. } if column(side).is_some() => expr,
+            _ => side,
+        };
+        if found.len() < MAX_OPERANDS
+            && is_indexable(side.ordered_by().0, matcher.own)
+            && !found.iter().any(|known| known.same(side))
+        {
+            found.push(side);
+        }
+    }
+    found
+}
+
+/// Whether a scalar is a column of the scan, or a small expression over its columns that calls only built-in immutable functions.
+fn is_indexable(scalar: &Scalar, own: &ColumnSet) -> bool {
+    let is_foreign = |part: &Scalar| match part {
+        Scalar::Column { id, .. } => !own.contains(*id),
+        Scalar::Call { function, .. } => !function.is_builtin() || function.volatility() != Volatility::Immutable,
+        Scalar::Literal { .. } | Scalar::Cast { .. } | Scalar::Coalesce { .. } => false,
+        _ => true,
+    };
+    !ColumnSet::of(scalar).is_empty() && scalar.size() <= MAX_EXPRESSION_SIZE && !scalar.any(&is_foreign)
+}
+
+fn is_like(predicate: &Scalar) -> bool {
+    matches!(predicate, Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::Like))
+}
+
+/// An operand as the matcher takes the key of an index.
+fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKey {
+    let (expr, collator) = operand.ordered_by();
+    let (data_type, collator) = (expr.data_type(), collator.cloned());
+    let column = KeyColumn { column: usize::MAX, data_type, order: KeyOrder::ASCENDING, collator, class };
+    IndexKey { expr: expr.clone(), column, not_null: false, is_repeat: false }
+}
+
+/// The leading keys of an order that no equality fixes. An index can be read backward, so the first one ascends.
+fn order_keys(matcher: Matcher<'_>, order: &[Order], equal: &[Key]) -> Vec<Key> {
+    let own = order.iter().map(|key| (key.expr.ordered_by().0, key));
+    let own = own.take_while(|(expr, _)| is_indexable(expr, matcher.own));
+    let free: Vec<_> = own.filter(|(expr, _)| !equal.iter().any(|key| key.expr.same(expr))).collect();
+    let is_backward = free.first().is_some_and(|(_, key)| key.descending);
+    let key = |(expr, key): (&Scalar, &Order)| {
+        let options = match (key.descending != is_backward, key.nulls_first != is_backward) {
+            (false, false) => "",
+            (false, true) => " NULLS FIRST",
+            (true, true) => " DESC",
+            (true, false) => " DESC NULLS LAST",
+        };
+        Key { expr: expr.clone(), options: options.to_owned() }
+    };
+    free.into_iter().take(MAX_KEYS_OF_A_KIND).map(key).collect()
+}

@@ -1,0 +1,128 @@
+//! The extension `hypopg`, and the calls by which it and the views of the index advisor reach the session.
+
+use alluvium_base::error::Result;
+
+use crate::functions::extensions::{AvailableExtension, Oids, Script, SettingDefinition, SettingValues};
+use crate::functions::framework::define::scalar;
+use crate::functions::{EvalContext, FunctionRows, TableFunction};
+use crate::{BaseType, DataType as T, Datum};
+
+/// A request that [`crate::functions::SessionFunctions::index_advice`] answers with rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdviceCall {
+    /// `hypopg_create_index`
+    Create,
+    /// `hypopg_drop_index`
+    Drop,
+    /// `hypopg_reset` and `hypopg_reset_index`
+    Reset,
+    /// `hypopg`
+    List,
+    /// `hypopg_relation_size`
+    Size,
+    /// `hypopg_get_indexdef`
+    Definition,
+    /// `hypopg_hide_index`
+    Hide,
+    /// `hypopg_unhide_index`
+    Unhide,
+    /// `hypopg_unhide_all_indexes`
+    UnhideAll,
+    /// `hypopg_hidden_indexes`
+    ListHidden,
+    /// The view `alluvium_missing_indexes`.
+    Missing,
+    /// The view `alluvium_unneeded_indexes`.
+    Unneeded,
+    /// The view `alluvium_statement_samples`.
+    Samples,
+}
+
+/// The name of the setting that turns `hypopg` on.
+pub const ENABLED: &str = "hypopg.enabled";
+
+const OID_VECTOR: T = T::new(BaseType::OidVector);
+const LIST_COLUMNS: &[(&str, T)] = &[
+    ("indexname", T::TEXT),
+    ("indexrelid", T::OID),
+    ("indrelid", T::OID),
+    ("innatts", T::INT4),
+    ("indisunique", T::BOOL),
+    ("indkey", T::new(BaseType::Int2Vector)),
+    ("indcollation", OID_VECTOR),
+    ("indclass", OID_VECTOR),
+    ("indoption", T::new(BaseType::Int2Vector)),
+    ("indexprs", T::new(BaseType::PgNodeTree)),
+    ("indpred", T::new(BaseType::PgNodeTree)),
+    ("amid", T::OID),
+];
+
+/// The extension `hypopg`.
+pub static HYPOPG: AvailableExtension = AvailableExtension {
+    trusted: false,
+    functions: &[&[
+        scalar("hypopg_drop_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Drop, eval, args)).volatile(),
+        scalar("hypopg_reset", &[], T::VOID, |eval, args| value(AdviceCall::Reset, eval, args)).volatile(),
+        scalar("hypopg_reset_index", &[], T::VOID, |eval, args| value(AdviceCall::Reset, eval, args)).volatile(),
+        scalar("hypopg_relation_size", &[T::OID], T::INT8, |eval, args| value(AdviceCall::Size, eval, args)).volatile(),
+        scalar("hypopg_get_indexdef", &[T::OID], T::TEXT, |eval, args| value(AdviceCall::Definition, eval, args))
+            .volatile(),
+        scalar("hypopg_hide_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Hide, eval, args)).volatile(),
+        scalar("hypopg_unhide_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Unhide, eval, args))
+            .volatile(),
+        scalar("hypopg_unhide_all_indexes", &[], T::VOID, |eval, args| value(AdviceCall::UnhideAll, eval, args))
+            .volatile(),
+    ]],
+    table_functions: &[
+        TableFunction {
+            name: "hypopg_create_index",
+            args: &[T::TEXT],
+            columns: &[("indexrelid", T::OID), ("indexname", T::TEXT)],
+            open: |eval, args| rows(AdviceCall::Create, eval, args),
+        },
+        TableFunction {
+            name: "hypopg",
+            args: &[],
+            columns: LIST_COLUMNS,
+            open: |eval, args| rows(AdviceCall::List, eval, args),
+        },
+        TableFunction {
+            name: "hypopg_hidden_indexes",
+            args: &[],
+            columns: &[("indexid", T::OID)],
+            open: |eval, args| rows(AdviceCall::ListHidden, eval, args),
+        },
+    ],
+    settings: &[SettingDefinition::new(
+        ENABLED,
+        SettingValues::Words(&["on", "off", "true", "false"]),
+        "on",
+        "Whether EXPLAIN without ANALYZE regards hypothetical and hidden indexes.",
+    )],
+    oids: Oids {
+        functions: "
+            hypopg 9880()
+            hypopg_create_index 9881(text)
+            hypopg_drop_index 9882(oid)
+            hypopg_get_indexdef 9883(oid)
+            hypopg_hidden_indexes 9884()
+            hypopg_hide_index 9885(oid)
+            hypopg_relation_size 9886(oid)
+            hypopg_reset 9887()
+            hypopg_reset_index 9888()
+            hypopg_unhide_all_indexes 9889()
+            hypopg_unhide_index 9890(oid)",
+        ..Oids::NONE
+    },
+    script: Some(Script::HypotheticalViews),
+    ..AvailableExtension::new("hypopg", "1.4.1", "Hypothetical indexes for PostgreSQL")
+};
+
+fn rows(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+    Ok(Box::new(eval.session.clone().index_advice(call, args, eval)?.into_iter().map(Ok)))
+}
+
+/// The only value of the answer; NULL without one.
+fn value(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    Ok(eval.session.clone().index_advice(call, args, eval)?.into_iter().flatten().next().unwrap_or(Datum::Null))
+}
