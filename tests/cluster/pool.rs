@@ -148,7 +148,8 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let opens = json!({ "instanceType": "PRIMARY", "branch": "shop", "suspendTimeoutSeconds": 1 }).to_string();
     let opened = api.operate("POST", "/v1/clusters/main/instances?instanceId=shop", &opens);
     assert_eq!(opened["response"]["branch"], "shop");
-    let shop = nodes(&opened["response"], "PRIMARY")[0];
+    // On a slow machine its timeout has passed already.
+    let shop = ["PRIMARY", "SUSPENDED"].map(|state| nodes(&opened["response"], state)).concat()[0];
     query(shop, "DELETE FROM t WHERE a > 10");
     assert_eq!(
         (query(shop, "SELECT count(*) FROM t"), query(third, "SELECT count(*) FROM t")),
@@ -161,6 +162,13 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let begun = Instant::now();
     assert_eq!(query(waiting, "DELETE FROM t WHERE a > 5 RETURNING a").lines().next(), Some("6"));
     println!("a suspended instance has answered after {:?}", begun.elapsed());
+    // The console's list of plans leaves it suspended, and that of roles resumes it.
+    wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
+    assert_eq!(api.get(&format!("{BRANCHES}/shop/plans"))["plans"], json!([]));
+    assert_eq!(api.get(SHOP)["state"], "SUSPENDED");
+    wait_for("its roles", || {
+        api.call("GET", &format!("{BRANCHES}/shop/roles"), "").1["roles"][0]["name"] == "postgres"
+    });
     // A subscription and a job each keep it awake, for several times its timeout.
     for (begin, end) in [
         (

@@ -4,6 +4,7 @@ pub mod activity;
 pub mod advisor;
 pub mod console;
 pub mod flows;
+mod listings;
 pub mod node_api;
 pub mod observed;
 pub mod process_metrics;

@@ -13,7 +13,8 @@ use alluvium_cluster::health::damage::Affected;
 use alluvium_compute::{Compute, Ownership};
 use alluvium_control::admin::ErrorBody;
 use alluvium_control::console::{
-    History, Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableIndex, Tables, time_text,
+    History, Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableColumn, TableFilter,
+    TableIndex, Tables, time_text,
 };
 use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
 use alluvium_storage::{PageNo, TreeId};
@@ -110,9 +111,9 @@ pub async fn answer(question: Question, secret: Option<&Secret>) -> Result<Value
     }
 }
 
-/// Starts the compute of a branch whose tables are asked for, if that is this process's task. It runs while the result is held.
+/// Starts the compute of a branch whose tables or roles are asked for, if that is this process's task. It runs while the result is held.
 async fn host(question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
-    let Question::Tables { branch, .. } = question else { return Ok(None) };
+    let (Question::Tables { branch, .. } | Question::Roles { branch }) = question else { return Ok(None) };
     host_branch(branch).await
 }
 
@@ -137,10 +138,15 @@ fn answer_now(question: &Question) -> Result<Value, SqlError> {
         Question::Signal { branch, session, terminate } => {
             json!(of(branch).iter().any(|observed| observed.signal(session, *terminate)))
         }
-        Question::Tables { branch, database } => {
+        Question::Tables { branch, database, filter } => {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
-            json!(newest.map(|observed| observed.tables(database)).transpose()?)
+            json!(newest.map(|observed| observed.tables(database, filter)).transpose()?)
         }
+        Question::Roles { branch } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| super::listings::roles(&observed)).transpose()?)
+        }
+        Question::Plans { branch, statement } => json!(super::listings::plans(&of(branch), statement.as_ref())?),
         Question::Scans { branch, database, relations } => {
             json!(of(branch).iter().map(|observed| observed.scans(database, relations)).collect::<Result<Vec<_>, _>>()?)
         }
@@ -253,15 +259,20 @@ impl Observed {
         Ok(ScanCounts { since_us: (since_us + shell::POSTGRES_EPOCH_US).unsigned_abs(), scans })
     }
 
-    fn tables(&self, database: &str) -> Result<Tables, SqlError> {
-        let mut sizes = self.server.table_sizes(database)?;
+    fn tables(&self, database: &str, filter: &TableFilter) -> Result<Tables, SqlError> {
+        let mut sizes = self.server.table_sizes(database, |schema, name| filter.admits(schema, name))?;
         sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
         let mut databases: Vec<String> = self.server.database_names()?.into_iter().map(|(_, name)| name).collect();
         databases.sort();
         let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
         let table_count = sizes.len() as u64;
-        let index =
-            |IndexSize { oid, name, bytes, is_constraint }| TableIndex { oid, name, bytes, is_constraint, scans: 0 };
+        let index = |IndexSize { oid, name, bytes, is_constraint }| TableIndex {
+            oid,
+            name,
+            bytes,
+            is_constraint,
+            ..TableIndex::default()
+        };
         let tables = sizes.into_iter().take(MAX_TABLES).map(|size| Table {
             oid: size.oid,
             schema: size.schema,
@@ -273,6 +284,18 @@ impl Observed {
             indexes: size.indexes.into_iter().map(index).collect(),
             ..Table::default()
         });
-        Ok(Tables { databases, tables: tables.collect(), table_count, total_bytes, ..Tables::default() })
+        let mut tables: Vec<Table> = tables.collect();
+        if let (TableFilter::One { .. }, [table]) = (filter, tables.as_mut_slice())
+            && let Some(structure) = self.server.table_structure(database, table.oid)?
+        {
+            let column = |(name, data_type, not_null)| TableColumn { name, data_type, not_null };
+            table.columns = structure.columns.into_iter().map(column).collect();
+            for (oid, keys) in structure.keys {
+                if let Some(index) = table.indexes.iter_mut().find(|index| index.oid == oid) {
+                    index.keys = keys;
+                }
+            }
+        }
+        Ok(Tables { databases, tables, table_count, total_bytes, ..Tables::default() })
     }
 }

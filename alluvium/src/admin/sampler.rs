@@ -8,11 +8,11 @@ use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use alluvium_base::store::Store;
-use alluvium_control::console::{INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
+use alluvium_control::console::{Dimension, INTERVAL_SECONDS, Interval, Load, Share, StatementCost, statement_text};
 use alluvium_session::{ActivityState, TransactionCounts};
 
 use crate::admin::observed::{self, HISTORY, Observed, wait_name};
-use crate::process::shell;
+use crate::process::{load, memory, shell};
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 /// With thousands of running statements, samples are further apart: by this time for each, up to [`LONGEST_PAUSE`].
@@ -22,6 +22,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(900);
 const MAX_SAMPLE_SECONDS: f64 = 1.0;
 /// Entries with a text in each list of an interval.
 const MAX_ENTRIES: usize = 16;
+/// The length at which the name of an application is cut, as in PostgreSQL.
+const MAX_NAME_BYTES: usize = 63;
 
 /// The state of sampling one compute.
 #[derive(Default)]
@@ -29,6 +31,8 @@ struct Sampled {
     observed: Weak<Observed>,
     /// Seconds by database, statement and wait event, since the last interval.
     load: HashMap<(String, String, String), f64>,
+    /// The same by a property of the sessions, its value and the wait event.
+    shares: HashMap<(Dimension, String, String), f64>,
     /// The counters at the end of the last interval. Statements are by role, database and id: calls, rows and milliseconds.
     statements: HashMap<(u32, u32, i64), (i64, i64, f64)>,
     transactions: TransactionCounts,
@@ -51,6 +55,7 @@ fn run() {
     let mut computes: Vec<Sampled> = Vec::new();
     let mut before_us = shell::clock_since_1970();
     let mut statements = 0;
+    let mut worked = (load::worked(), before_us);
     loop {
         std::thread::park_timeout(
             (PAUSE_PER_STATEMENT * std::mem::take(&mut statements)).clamp(SAMPLE_EVERY, LONGEST_PAUSE),
@@ -73,7 +78,14 @@ fn run() {
                 intervals.push(computes[at].end_interval(observed, ended));
             }
         }
-        if !intervals.is_empty() {
+        if ended != begun {
+            let (before, since_us) = std::mem::replace(&mut worked, (load::worked(), now_us));
+            let busy_us = worked.0.saturating_sub(before).as_micros() as f64;
+            let cpu_cores = (now_us > since_us).then(|| busy_us / (now_us - since_us) as f64);
+            let memory_bytes = memory::resident_bytes();
+            for interval in &mut intervals {
+                (interval.cpu_cores, interval.memory_bytes) = (cpu_cores, memory_bytes);
+            }
             HISTORY.lock().extend(intervals);
         }
         publish_sessions(&all);
@@ -115,6 +127,22 @@ impl Sampled {
             let key = (equal[0].database.clone(), statement_text(&equal[0].text), wait_name(equal[0].wait));
             *self.load.entry(key).or_default() += seconds * equal.len() as f64;
         }
+        let mut sessions = HashMap::<_, (Option<_>, f64)>::new();
+        for running in &statements {
+            let application = &running.application[..running.application.floor_char_boundary(MAX_NAME_BYTES)];
+            let address = running.client.rsplit_once(':').map_or(&*running.client, |(address, _port)| address);
+            for (dimension, name) in [
+                (Dimension::Role, &*running.role),
+                (Dimension::Application, application),
+                (Dimension::Address, address),
+            ] {
+                let key = (dimension, name, running.wait.map(|wait| std::mem::discriminant(&wait)));
+                sessions.entry(key).or_insert((running.wait, 0.0)).1 += seconds;
+            }
+        }
+        for ((dimension, name, _), (wait, seconds)) in sessions {
+            *self.shares.entry((dimension, name.to_owned(), wait_name(wait))).or_default() += seconds;
+        }
         count
     }
 
@@ -141,6 +169,7 @@ impl Sampled {
             working_set_bytes: compute.working_set_bytes(Duration::from_secs(300)),
             cache_bytes: compute.cache_pages().unwrap_or(0) as u64 * alluvium_storage::page::PAGE_SIZE_BYTES as u64,
             load: self.take_load(),
+            shares: self.take_shares(),
             ..Interval::default()
         };
         self.add_statements(observed, &mut interval);
@@ -165,6 +194,25 @@ impl Sampled {
             seconds: *seconds,
         });
         load.collect()
+    }
+
+    /// The largest entries of each dimension, and the sums of the others.
+    fn take_shares(&mut self) -> Vec<Share> {
+        let mut entries: Vec<_> = std::mem::take(&mut self.shares).into_iter().collect();
+        entries.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+        let (mut counts, mut sums) = (HashMap::<Dimension, usize>::new(), HashMap::<_, f64>::new());
+        for ((dimension, name, wait), seconds) in entries {
+            let count = counts.entry(dimension).or_default();
+            *count += 1;
+            *sums.entry((dimension, (*count <= MAX_ENTRIES).then_some(name), wait)).or_default() += seconds;
+        }
+        let shares = sums.into_iter().map(|((dimension, name, wait), seconds)| Share {
+            dimension,
+            name: name.map(Arc::from),
+            wait: wait.into(),
+            seconds,
+        });
+        shares.collect()
     }
 
     /// Adds the change of `pg_stat_statements`.
@@ -199,5 +247,20 @@ impl Sampled {
             total_ms: totals.total_ms,
         });
         interval.statements = costs.collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interval_names_the_largest_shares_of_each_dimension() {
+        let applications =
+            (1..=20).map(|rank| ((Dimension::Application, rank.to_string(), "CPU".to_owned()), f64::from(rank)));
+        let role = ((Dimension::Role, "app".to_owned(), "CPU".to_owned()), 0.5);
+        let shares = Sampled { shares: applications.chain([role]).collect(), ..Sampled::default() }.take_shares();
+        let others: Vec<_> = shares.iter().filter(|share| share.name.is_none()).map(|share| share.seconds).collect();
+        assert_eq!((shares.len(), others), (MAX_ENTRIES + 2, vec![10.0]));
     }
 }

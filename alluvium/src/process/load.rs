@@ -11,7 +11,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const WORTH_TELLING: f64 = 0.1;
 
 /// Time that all threads of this process have worked.
-fn worked() -> Duration {
+pub fn worked() -> Duration {
     // SAFETY: all zeros is a valid value of this structure of numbers.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: the pointer is to a structure of the right type, which lives on.

@@ -37,7 +37,7 @@ pub fn limit_statements(memory_bytes: u64) {
 }
 
 /// The resident memory without pages of files, which the system can take back.
-fn resident_bytes() -> Option<u64> {
+pub fn resident_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = text.split(' ').skip(1).map_while(|number| number.parse::<u64>().ok());
     // SAFETY: the call only reads a constant of the system.

@@ -1,23 +1,27 @@
 // The frame of the console: sign-in, navigation, and the refreshing of the present page.
 //
 // A page is a function of the address's parameters. It returns its `content`, its `actions` for the heading, and optionally
-// `refresh`, which is called every `seconds`, and `leave`.
+// `refresh`, which is called every `seconds`, and `leave`, and a `title` for the heading.
 
 import { call, context, link, token } from "./api.js";
 import { backups } from "./cluster/backups.js";
 import { branches } from "./cluster/branches.js";
+import { events } from "./cluster/events.js";
+import { nodes, processStatus } from "./cluster/nodes.js";
+import { storage } from "./cluster/storage.js";
 import { showConnection } from "./connect.js";
 import { editor } from "./editor/editor.js";
-import { events } from "./cluster/events.js";
 import { counted, shortName } from "./format.js";
 import { advisor } from "./insights/advisor.js";
 import { insights, monitoring } from "./insights/insights.js";
-import { nodes, processStatus } from "./cluster/nodes.js";
+import { statement } from "./insights/statement.js";
 import { overview } from "./overview.js";
 import { replication } from "./replication.js";
-import { sessions } from "./sessions.js";
-import { storage } from "./cluster/storage.js";
+import { schemaDiff } from "./schema/diff.js";
+import { roles } from "./schema/roles.js";
+import { tablePage } from "./schema/table.js";
 import { tables } from "./schema/tables.js";
+import { sessions } from "./sessions.js";
 import { badge, field, fill, h, icon, refill, select } from "./widgets.js";
 
 const CLUSTER_PAGES = {
@@ -31,13 +35,20 @@ const CLUSTER_PAGES = {
 const BRANCH_PAGES = {
   editor: ["SQL editor", editor],
   tables: ["Tables", tables],
+  diff: ["Schema diff", schemaDiff],
+  roles: ["Roles, databases", roles],
   sessions: ["Sessions", sessions],
   replication: ["Replication", replication],
   insights: ["Query insights", insights],
   advisor: ["Index advisor", advisor],
   monitoring: ["Monitoring", monitoring],
 };
-const PAGES = { ...CLUSTER_PAGES, ...BRANCH_PAGES };
+/** Pages of one object, each with the page that leads to it. */
+const DETAIL_PAGES = {
+  table: ["Table", tablePage, "tables"],
+  statement: ["Statement", statement, "insights"],
+};
+const PAGES = { ...CLUSTER_PAGES, ...BRANCH_PAGES, ...DETAIL_PAGES };
 /** The last known cluster, so that the console can be reloaded while the log service is away. */
 const REMEMBERED = "cluster";
 
@@ -72,7 +83,7 @@ function show(title, page, remark) {
   shown?.();
   const problem = h("p.problem", { role: "alert" });
   document.title = `${title} · Alluvium`;
-  fill(main, h("div.heading", h("h1", title, remark), h("div.actions", page.actions)), problem, page.content);
+  fill(main, h("div.heading", h("h1", page.title ?? title, remark), h("div.actions", page.actions)), problem, page.content);
   main.ariaBusy = page.refresh ? "true" : null;
   const report = error => {
     if (problem.isConnected) main.ariaBusy = null;
@@ -86,7 +97,7 @@ function showBranches() {
   const names = branchNames.includes(context.branch) ? branchNames : [context.branch, ...branchNames];
   if (branchChoice.dataset.shown === `${context.branch} ${names}`) return;
   branchChoice.dataset.shown = `${context.branch} ${names}`;
-  const choose = branch => (location.hash = link(location.hash.slice(1).split("?")[0], { branch }));
+  const choose = branch => (location.hash = link(location.hash.slice(1).split("?")[0], { ...Object.fromEntries(new URLSearchParams(location.hash.split("?")[1])), branch }));
   fill(branchChoice, select("Branch", names, context.branch, choose));
 }
 
@@ -95,11 +106,11 @@ function route() {
   const name = Object.hasOwn(PAGES, asked) ? asked : "overview";
   const parameters = new URLSearchParams(query);
   context.branch = parameters.get("branch") || "main";
-  const links = pages => Object.entries(pages).map(([key, [title]]) => h("a", { href: link(key), ariaCurrent: key === name ? "page" : null }, icon(key), title));
+  const links = pages => Object.entries(pages).map(([key, [title]]) => h("a", { href: link(key), ariaCurrent: key === (PAGES[name][2] ?? name) ? "page" : null }, icon(key), title));
   showBranches();
   fill(navigation, h("h6", "Cluster"), links(CLUSTER_PAGES), h("h6", "Branch"), branchChoice, links(BRANCH_PAGES));
   const [title, page] = PAGES[name];
-  show(title, page(parameters), (name in BRANCH_PAGES || name === "overview") && badge("plain", context.branch));
+  show(title, page(parameters), (!(name in CLUSTER_PAGES) || name === "overview") && badge("plain", context.branch));
 }
 
 async function refreshFrame() {

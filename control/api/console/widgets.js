@@ -14,7 +14,10 @@ export function h(name, ...children) {
 }
 
 export function fill(element, ...children) {
-  element.replaceChildren(...children.flat(Infinity).filter(child => child || child === 0));
+  const content = document.createDocumentFragment();
+  // A call takes a limited number of arguments.
+  for (const child of children.flat(Infinity)) if (child || child === 0) content.append(child);
+  element.replaceChildren(content);
   return element;
 }
 
@@ -40,6 +43,8 @@ const ICONS = {
   events: "M3 10a7 7 0 1 0 14 0a7 7 0 1 0-14 0M10 6v4l3 2",
   editor: "M3 4h14v12H3zM6 8l2.5 2L6 12M10.5 12.5H14",
   tables: "M3 4h14v12H3zM3 8h14M3 12h14M8 8v8",
+  diff: "M5 3h7l3 3v11H5zM8 8h4M10 6v4M8 13.5h4",
+  roles: "M3 13a3.5 3.5 0 1 0 7 0a3.5 3.5 0 1 0-7 0M9 10.5L16 3.5M13.5 6L16 8.5",
   replication: "M3 7h13l-3-3M17 13H4l3 3",
   sessions: "M7 7a3 3 0 1 0 6 0a3 3 0 1 0-6 0M4 17q1-5 6-5t6 5",
   insights: "M3 9a6 6 0 1 0 12 0A6 6 0 1 0 3 9M13.5 13.5L17 17M7 11V9M9 11V7M11 11V8",

@@ -28,6 +28,9 @@ pub trait StatementRunner: Send + Sync {
     /// Whether deferred triggers of a table have yet to fire.
     fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
 
+    /// The plans that the server's statements have run with.
+    fn statement_plans(&self) -> Vec<alluvium_catalog::PlanPeriod>;
+
     /// The catalog as the next statement of the transaction would see it.
     fn newest_catalog(&self) -> Result<Arc<alluvium_catalog::Catalog>>;
 

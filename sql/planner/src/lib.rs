@@ -72,6 +72,7 @@ use alluvium_syntax::ast::Dml;
 use alluvium_types::{DataType, Datum};
 pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
 pub use explain::format::ExplainFormat;
+pub use explain::outline::{fingerprint, outline};
 pub use explain::{ExplainOptions, explain};
 use logical::column_set::ColumnSet;
 pub(crate) use paths::access::implication::implies;

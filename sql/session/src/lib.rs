@@ -95,7 +95,7 @@ pub use monitoring::advisor::{
     Advice, Advisor, HelpedStatement, Measurement, MissingIndex, UnneededIndex, Verification, VerifiedStatement,
     Workload,
 };
-pub use monitoring::inspection::{IndexSize, NamedLock, RunningStatement, TableSize};
+pub use monitoring::inspection::{IndexSize, NamedLock, RunningStatement, TableSize, TableStructure};
 pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;

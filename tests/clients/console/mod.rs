@@ -1,5 +1,7 @@
 //! The console in headless Chromium, its API in `dev` and in a cluster, and the log of logins and slow statements.
 
+mod daily;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};

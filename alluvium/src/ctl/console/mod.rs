@@ -3,7 +3,7 @@
 mod indexes;
 mod print;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use alluvium_control::admin::percent_encoded;
 use alluvium_pageserver::cluster::agent::DEAD_AFTER;
@@ -54,6 +54,34 @@ pub struct SqlArguments {
     /// The SQL statements.
     sql: String,
 
+    #[command(flatten)]
+    login: LoginArguments,
+
+    /// Show the plan: `plan` only plans the statement, `analyze` runs it and rolls it back.
+    #[arg(long, value_parser = ["plan", "analyze"])]
+    explain: Option<String>,
+}
+
+/// Options of `alluvium ctl schema-diff`.
+#[derive(Args)]
+pub struct DiffArguments {
+    /// The branch to compare with, such as main.
+    base: String,
+
+    /// The branch whose changes are shown.
+    branch: String,
+
+    #[command(flatten)]
+    login: LoginArguments,
+
+    /// File with the role's password on the base, if it differs.
+    #[arg(long)]
+    base_password_file: Option<PathBuf>,
+}
+
+/// Options of those that log in to the database.
+#[derive(Args)]
+struct LoginArguments {
     /// Database role.
     #[arg(long, env = "PGUSER", default_value = "postgres")]
     user: String,
@@ -65,10 +93,19 @@ pub struct SqlArguments {
     /// Database name.
     #[arg(long, env = "PGDATABASE", default_value = "postgres")]
     database: String,
+}
 
-    /// Show the plan: `plan` only plans the statement, `analyze` runs it and rolls it back.
-    #[arg(long, value_parser = ["plan", "analyze"])]
-    explain: Option<String>,
+impl LoginArguments {
+    /// The fields `user`, `password` and `database` of a request.
+    fn fields(&self) -> Result<Value, String> {
+        let password = read_password(self.password_file.as_deref())?.or_else(|| std::env::var("PGPASSWORD").ok());
+        Ok(json!({ "user": self.user, "password": password, "database": self.database }))
+    }
+}
+
+fn read_password(file: Option<&Path>) -> Result<Option<String>, String> {
+    let text = file.map(crate::options::tokens::read).transpose()?;
+    Ok(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()))
 }
 
 /// The subcommands.
@@ -117,8 +154,22 @@ pub enum ConsoleCommand {
     /// Finds missing and unneeded indexes, and measures the gain of missing ones.
     #[command(subcommand)]
     Indexes(indexes::IndexCommand),
-    /// Shows load by statement and wait event, and cache hit rates.
+    /// Lists the roles and databases of a branch.
+    Roles(OfBranch),
+    /// Shows how the schema of a branch differs from that of another.
+    SchemaDiff(DiffArguments),
+    /// Shows load by statement, wait event, role and client, and cache hit rates.
     Insights(OfHistory),
+    /// Lists the recent changes of plans, or shows the plans of one statement.
+    Plans {
+        #[command(flatten)]
+        of: OfBranch,
+        /// The statement, as `ctl insights` prints it.
+        statement: Option<String>,
+        /// Database of the statement.
+        #[arg(long, env = "PGDATABASE", default_value = "postgres")]
+        database: String,
+    },
     /// Summarizes each series of the console's charts.
     Charts(OfHistory),
     /// Runs SQL as a database role.
@@ -188,6 +239,13 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), String> {
             api.show(&of.path(&format!("/tables?database={}", percent_encoded(&database))), print::tables).await
         }
         ConsoleCommand::Indexes(command) => indexes::run(command, api).await,
+        ConsoleCommand::Roles(of) => api.show(&of.path("/roles"), print::roles).await,
+        ConsoleCommand::SchemaDiff(arguments) => schema_diff(arguments, api).await,
+        ConsoleCommand::Plans { of, statement, database } => {
+            let one = statement
+                .map(|text| format!("?database={}&statement={}", percent_encoded(&database), percent_encoded(&text)));
+            api.show(&of.path(&format!("/plans{}", one.unwrap_or_default())), print::plans).await
+        }
         ConsoleCommand::Insights(history) => api.show(&history.path("insights"), print::insights).await,
         ConsoleCommand::Charts(history) => api.show(&history.path("charts"), print::charts).await,
         ConsoleCommand::Sql(arguments) => sql(arguments, api).await,
@@ -195,15 +253,25 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), String> {
 }
 
 async fn sql(arguments: SqlArguments, api: &Api) -> Result<(), String> {
-    let SqlArguments { of, sql, user, password_file, database, explain } = arguments;
-    let password = match password_file {
-        Some(path) => Some(crate::options::tokens::read(&path)?.trim_end_matches(['\r', '\n']).to_owned()),
-        None => std::env::var("PGPASSWORD").ok(),
-    };
-    let explain = explain.map(|mode| mode.to_uppercase());
-    let body = json!({ "user": user, "password": password, "database": database, "sql": sql, "explain": explain });
+    let SqlArguments { of, sql, login, explain } = arguments;
+    let mut body = login.fields()?;
+    (body["sql"], body["explain"]) = (json!(sql), json!(explain.map(|mode| mode.to_uppercase())));
     let answer = api.call(Method::POST, &of.path("/sql"), body).await?;
     api.output.show(&answer, print::sql);
+    check_failure(&answer)
+}
+
+async fn schema_diff(arguments: DiffArguments, api: &Api) -> Result<(), String> {
+    let DiffArguments { base, branch, login, base_password_file } = arguments;
+    let base_password = read_password(base_password_file.as_deref())?;
+    let body = json!({ "base": base, "login": login.fields()?, "basePassword": base_password });
+    let answer = api.call(Method::POST, &OfBranch { branch }.path("/schema:diff"), body).await?;
+    check_failure(&answer)?;
+    api.output.show(&answer, print::schema_diff);
+    Ok(())
+}
+
+fn check_failure(answer: &Value) -> Result<(), String> {
     match &answer["failure"] {
         Value::Null => Ok(()),
         failure => Err(format!("{}: {}", text(failure, "sqlstate"), printable(text(failure, "message")))),

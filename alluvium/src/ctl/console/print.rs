@@ -138,12 +138,57 @@ pub fn insights(found: &Value) {
     let statements = list(&found["statements"]).iter().take(TOP_STATEMENTS);
     table(&["load", "waits", "calls", "mean ms", "database", "statement"], statements.map(row));
     println!();
+    for (heading, field) in [("role", "roles"), ("application", "applications"), ("address", "addresses")] {
+        let row = |one: &Value| vec![active(one), waits(one), one.get("name").map_or("(others)".to_owned(), cell)];
+        table(&["load", "waits", heading], list(&found[field]).iter().map(row));
+        println!();
+    }
     let row = |tier: &Value| {
         let rate = tier["hitRate"].as_f64().map(|rate| format!("{:.2}%", 100.0 * rate));
         vec![cell(&tier["tier"]), cell(&tier["pages"]), rate.unwrap_or_default()]
     };
     table(&["tier", "pages", "hit rate"], list(&found["cacheTiers"]).iter().map(row));
     println!("\nworking set {}, cache in memory {}", size(&found["workingSetBytes"]), size(&found["cacheBytes"]));
+}
+
+pub fn plans(found: &Value) {
+    for plan in list(&found["plans"]) {
+        let (calls, total_ms) = (number(&plan["calls"]), number(&plan["totalMs"]));
+        let mean = if calls > 0.0 { format!(", mean {:.3} ms", total_ms / calls) } else { String::new() };
+        let change = plan.get("previousPlanId").map(|id| format!(", CHANGED from {}", cell(id))).unwrap_or_default();
+        let [id, node, role, database, statement] =
+            ["planId", "node", "role", "database", "statement"].map(|field| printable(text(plan, field)));
+        println!("{statement}\n  plan {id}{change}; {role} in {database} on {node}");
+        println!("  {} to {}, {calls} calls{mean}", short_time(plan, "firstUseTime"), short_time(plan, "lastUseTime"));
+        text(plan, "plan").lines().for_each(|line| println!("    {}", printable(line)));
+        println!();
+    }
+    println!("plans: {}", list(&found["plans"]).len());
+    unreachable(found);
+}
+
+pub fn roles(found: &Value) {
+    fields(&found["roles"], &["name", "attributes", "hasPassword", "memberOf"]);
+    println!();
+    fields(&found["databases"], &["name", "owner", "collation", "allowsConnections"]);
+    println!("\nroles: {}, databases: {}", found["roleCount"], list(&found["databases"]).len());
+}
+
+pub fn schema_diff(found: &Value) {
+    let differences = list(&found["differences"]);
+    for one in differences {
+        let part = one.get("part").map(|part| format!(" {} of", cell(part))).unwrap_or_default();
+        let title =
+            format!("{} {}{part} {}", text(one, "change").to_lowercase(), text(one, "kind"), text(one, "object"));
+        println!("{}", printable(&title));
+        for (sign, side) in [('-', "before"), ('+', "after")] {
+            text(one, side).lines().for_each(|line| println!("  {sign} {}", printable(line)));
+        }
+    }
+    match found["differenceCount"].as_u64().unwrap_or(0) {
+        0 => println!("The schemas are equal."),
+        count => println!("\ndifferences: {} of {count}", differences.len()),
+    }
 }
 
 pub fn charts(found: &Value) {

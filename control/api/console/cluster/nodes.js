@@ -1,11 +1,14 @@
 // Instances with their nodes, and the processes of the other tiers.
 
-import { call, post, remove } from "../api.js";
-import { bytes, counted, duration, percent, shortName, word } from "../format.js";
+import { call, context, post, remove } from "../api.js";
+import { chartGrid, rangeChoice } from "../charts.js";
+import { bytes, counted, decimal, duration, shortName, word } from "../format.js";
 import { action, ask, badge, card, field, h, refill, table } from "../widgets.js";
 
 const TONES = { MISSING: "bad", GONE: "bad", STARTING: "warn", DRAINING: "warn", MAINTENANCE: "warn", LEARNER: "warn", ABSENT: "warn", IDLE: "plain", SUSPENDED: "plain" };
 const TIERS = { compute: "Other computes", cache: "Cache nodes", pages: "Page servers", compactor: "Compactors", log: "Log nodes" };
+/** The history has a new value after this time. */
+const HISTORY_STEP_MS = 5000;
 const state = name => badge(`${TONES[name] ?? "good"}.dot`, word(name));
 
 export function problems(health) {
@@ -25,7 +28,18 @@ function scale(id, pool) {
   ask({ title: `Scale ${id}`, text: "Sessions on nodes that leave the pool are ended.", fields: [field("Nodes", nodes)], confirm: "Scale", run });
 }
 
-function instance(found, operations) {
+/** For each branch with an instance, the charts of the last minute's CPU and memory. */
+async function recentUse(instances) {
+  const branches = [...new Set(instances.filter(one => one.nodes.length).map(one => one.branch))];
+  const charts = branch => call(`branches/${encodeURIComponent(branch)}/charts?charts=cpu,memory&seconds=60`).then(found => [branch, found.charts]);
+  return new Map(await Promise.all(branches.map(charts)));
+}
+
+function instance(found, operations, use) {
+  const latest = (chart, node, shown) => {
+    const value = use.get(found.branch)?.[chart].series.find(series => series.name === node.id)?.values.slice(-3).findLast(value => value !== null);
+    return value === undefined ? "" : shown(value);
+  };
   const [id, pool] = [shortName(found), found.readPoolConfig];
   const hasStandby = found.nodes.some(node => node.state === "STANDBY");
   const actions = [
@@ -38,7 +52,8 @@ function instance(found, operations) {
     ["Node", node => h("b", node.id)],
     ["State", node => state(node.state)],
     ["Address", node => [h("code", node.address), node.zone && h("span.remark", ` zone ${node.zone}`)]],
-    [">CPU", node => (node.load > 0 ? percent(node.load) : "")],
+    [">CPU", node => latest(0, node, cores => `${decimal(cores)} cores`)],
+    [">Memory", node => latest(1, node, bytes)],
     [">Lag", node => (follows(node) ? duration(node.lagSeconds) : "")],
   ];
   const pending = operations.filter(one => !one.done && one.metadata.target === found.name);
@@ -78,6 +93,8 @@ function storage({ log, page_server: pages, activity }) {
 
 export function nodes() {
   const [trouble, instances, others, positions] = [h("div"), h("div.stack.nodes"), h("div.stack.nodes"), h("div")];
+  const charts = chartGrid(["cpu", "memory"]);
+  let [use, useReadAt] = [new Map(), -Infinity];
   const processes = async () => {
     const health = await call("health");
     const isListed = process => process.tier !== "compute" || !process.detail || process.state === "MISSING";
@@ -86,10 +103,19 @@ export function nodes() {
   };
   const computes = async () => {
     const [found, { operations }] = await Promise.all([call("instances"), call("/v1/operations")]);
-    refill(instances, found.instances.map(one => instance(one, operations)));
+    const show = () => refill(instances, found.instances.map(one => instance(one, operations, use)));
+    // The history waits for computes that do not answer, and their state must not.
+    show();
+    if (performance.now() - useReadAt > HISTORY_STEP_MS) {
+      useReadAt = performance.now();
+      use = await recentUse(found.instances);
+      show();
+    }
+    await charts.refresh();
   };
   const refresh = () => Promise.all([processes(), computes(), call("/v1/status").then(status => refill(positions, storage(status)))]);
-  return { content: [trouble, instances, others, positions], seconds: 2, refresh };
+  const usage = h("div.heading", h("h2", `Computes of ${context.branch}`), rangeChoice());
+  return { content: [trouble, instances, usage, charts.element, others, positions], seconds: 2, refresh };
 }
 
 /** The page of an admin port that has no console. `error` is the reason, if it should have one. */

@@ -1,10 +1,10 @@
 // The tables and row counts of a time, shown before a restore. Rows are counted by SQL under `alluvium.as_of`, as a role that logs
 // in with its own password: an API token reads none.
 
-import { call, post } from "../api.js";
-import { login } from "../editor/editor.js";
+import { call } from "../api.js";
+import { loginFields, query } from "../editor/login.js";
 import { count, dateTime } from "../format.js";
-import { action, empty, field, fill, h, table } from "../widgets.js";
+import { action, empty, fill, h, table } from "../widgets.js";
 
 const MAX_TABLES = 200;
 /** Counting stops here, so that a preview of a large table takes seconds. */
@@ -16,16 +16,12 @@ const TABLES = `SELECT format('%I.%I', n.nspname, c.relname), has_table_privileg
 
 /** The first tables of a branch by name, each with its number of rows, or null if the role may not read it. Without `time`: now. */
 async function rowCounts(path, time) {
-  const query = async sql => {
-    const asOf = time ? `SET alluvium.as_of = '${time}'; ` : "";
-    const { results, failure } = await post(`${path}/sql`, { ...login, password: login.password || undefined, sql: asOf + sql });
-    if (failure) throw new Error(`${failure.sqlstate}: ${failure.message}`);
-    return results.at(-1).rows;
-  };
-  const tables = await query(TABLES);
+  const asOf = time ? `SET alluvium.as_of = '${time}'; ` : "";
+  const rowsOf = async sql => (await query(`${path}/sql`, asOf + sql)).at(-1);
+  const tables = await rowsOf(TABLES);
   const counts = new Map(tables.map(([name]) => [name, null]));
   const counting = tables.flatMap(([name, mayRead], at) => (mayRead === "t" ? `SELECT ${at}, count(*) FROM (SELECT 1 FROM ${name} LIMIT ${MAX_ROWS + 1}) AS t` : []));
-  for (const [at, rows] of counting.length ? await query(counting.join(" UNION ALL ")) : []) counts.set(tables[at][0], Number(rows));
+  for (const [at, rows] of counting.length ? await rowsOf(counting.join(" UNION ALL ")) : []) counts.set(tables[at][0], Number(rows));
   return counts;
 }
 
@@ -63,9 +59,6 @@ export function preview(path, chosenTime) {
     }
   };
   // Enter in these fields must not confirm the restore.
-  const onkeydown = event => event.key === "Enter" && (event.preventDefault(), run());
-  const input = (name, properties) =>
-    h("input", { name, value: login[name], spellcheck: false, onkeydown, oninput: event => (login[name] = event.target.value), ...properties });
-  const account = h("div.fields", field("Role", input("user")), field("Password", input("password", { type: "password", autocomplete: "off" })), field("Database", input("database")));
+  const account = loginFields({ onEnter: run });
   return { element: h("div.stack", account, h("div.actions", action("Show tables", run)), output), clear };
 }

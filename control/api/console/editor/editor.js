@@ -2,29 +2,26 @@
 
 import { call, context, ofBranch } from "../api.js";
 import { count, counted, duration } from "../format.js";
+import { action, card, empty, fill, h, select } from "../widgets.js";
+import { completion } from "./completion.js";
+import { credentials, login, loginFields } from "./login.js";
 import { planTree } from "./plan.js";
-import { action, card, empty, field, fill, h, select } from "../widgets.js";
+import { forgetNames } from "./suggestions.js";
+import { MAX_LENGTH, isKeyword, tokens } from "./syntax.js";
 
-const KEYWORDS = new Set(`add all alter analyze and as asc begin between by case check column commit constraint create cross default delete desc
-  distinct do drop else end except exists explain false for foreign from full function grant group having if in index inner insert intersect into
-  is join key lateral left like limit not null offset on or order outer over partition primary references returning right role rollback select set
-  show table then true truncate union unique update using values view when where with`.split(/\s+/));
-const TOKENS = /(--.*|\/\*[^]*?(?:\*\/|$))|('[^']*'?)|("[^"]*"?)|(\b\d[\d.]*)|(\w+)|[^]/g;
-const MAX_HIGHLIGHTED = 50000;
 const MAX_HISTORY = 20;
 
-export const login = { user: "postgres", password: "", database: "postgres" };
 /** The last texts that were run, and the one in the editor. They may hold secrets, so they are not stored. */
 let history = [];
 let draft = "SELECT current_user, now(), version();";
 
 function highlighted(text) {
-  if (text.length > MAX_HIGHLIGHTED) return text;
+  if (text.length > MAX_LENGTH) return text;
   const parts = [""];
-  for (const [token, comment, string, , number, name] of text.matchAll(TOKENS)) {
-    const kind = comment ? "comment" : string ? "string" : number ? "literal" : KEYWORDS.has(name?.toLowerCase()) && "keyword";
-    if (kind) parts.push(h(`span.${kind}`, token), "");
-    else parts[parts.length - 1] += token;
+  for (const token of tokens(text)) {
+    const kind = ["comment", "string", "literal"].includes(token.kind) ? token.kind : isKeyword(token) && "keyword";
+    if (kind) parts.push(h(`span.${kind}`, token.text), "");
+    else parts[parts.length - 1] += token.text;
   }
   return parts;
 }
@@ -76,8 +73,7 @@ export function editor(parameters) {
   const [colors, output, recent] = [h("pre", { ariaHidden: true }), h("div.stack.output"), h("span")];
   const paint = () => fill(colors, highlighted((draft = text.value)), "\n");
   const text = h("textarea", { value: draft, spellcheck: false, ariaLabel: "SQL", oninput: paint, onscroll: () => (colors.scrollTop = text.scrollTop) });
-  const input = (name, properties) => h("input", { name, value: login[name], spellcheck: false, oninput: event => (login[name] = event.target.value), ...properties });
-  const password = input("password", { type: "password", autocomplete: "off" });
+  const account = loginFields();
   const showHistory = () => {
     const options = [["", "History"], ...history.map((sql, at) => [at, sql.replace(/\s+/g, " ").slice(0, 70)])];
     fill(recent, history.length > 0 && select("History", options, "", at => {
@@ -96,10 +92,10 @@ export function editor(parameters) {
     history = [sql, ...history.filter(other => other !== sql)].slice(0, MAX_HISTORY);
     showHistory();
     try {
-      const body = { ...login, password: login.password || undefined, sql, explain };
+      const body = { ...credentials(), sql, explain };
       const answer = await call(ofBranch("sql"), { method: "POST", body, signal: running.signal });
       fill(output, outcome(answer));
-      if (answer.failure?.sqlstate === "28P01") password.focus();
+      if (answer.failure?.sqlstate === "28P01") account.querySelector("[name=password]").focus();
       if (answer.failure?.position) {
         const at = from + [...sql].slice(0, answer.failure.position - 1).join("").length;
         text.focus();
@@ -110,6 +106,8 @@ export function editor(parameters) {
       const cancelled = "Cancelled. A statement that had already committed stays committed.";
       fill(output, h("p.notice.bad", { role: "alert" }, error.name === "AbortError" ? cancelled : error.message));
     }
+    // The statements may have changed the schema.
+    forgetNames();
     running = null;
     stop.hidden = true;
   };
@@ -120,10 +118,10 @@ export function editor(parameters) {
   };
   const stop = h("button.danger", { hidden: true, onclick: () => running?.abort() }, "Stop");
   const buttons = [action("Run", () => run(), "button.primary"), action("Explain", () => run("PLAN")), action("Analyze", () => run("ANALYZE")), stop];
-  const hint = h("span.remark", "Ctrl+Enter runs the selection, or all. Analyze runs the statement and rolls it back.");
+  const hint = h("span.remark", "Ctrl+Enter runs the selection, or all. Ctrl+Space suggests, Tab completes. Analyze runs the statement and rolls it back.");
   paint();
   showHistory();
-  const account = h("div.fields", field("Role", input("user")), field("Password", password), field("Database", input("database")));
-  const content = [card(null, null, account, h("div.editor", colors, text), h("footer", h("div.actions", buttons), hint)), output];
+  forgetNames();
+  const content = [card(null, null, account, h("div.editor", colors, text, completion(text, colors)), h("footer", h("div.actions", buttons), hint)), output];
   return { actions: recent, content, leave: () => running?.abort() };
 }

@@ -1,9 +1,9 @@
 // Query insights, and the page of all other charts.
 
-import { call, context, ofBranch } from "../api.js";
+import { call, context, link, ofBranch } from "../api.js";
 import { chartGrid, range, rangeChoice } from "../charts.js";
-import { bytes, count, decimal, duration, percent } from "../format.js";
-import { ask, bar, card, fill, h, refill, select, table, tile } from "../widgets.js";
+import { bytes, count, dateTime, decimal, duration, percent } from "../format.js";
+import { badge, bar, card, fill, h, refill, select, table, tile } from "../widgets.js";
 
 /** The colours that the chart of the load has. */
 const WAIT_COLORS = { CPU: "#14a88b", Lock: "#e5604d", PageRead: "#4c8dee", Log: "#e9a23b", Backpressure: "#a472e6", Client: "#d96aa7", Sleep: "#8b95a3" };
@@ -19,15 +19,27 @@ function nodeChoice() {
   return { element, parameters: () => (element.firstChild?.value ? { node: element.firstChild.value } : {}) };
 }
 
-function statements(found) {
-  const largest = Math.max(0.001, ...found.statements.map(one => one.loadSeconds));
+const SPLITS = [["statements", "By statement"], ["roles", "By role"], ["applications", "By application"], ["addresses", "By client address"]];
+/** Changes of plans that the page lists. */
+const MAX_CHANGES = 10;
+
+/** The column of bars for some entries that have a load. */
+function waitColumn(heading, entries) {
+  const largest = Math.max(0.001, ...entries.map(one => one.loadSeconds));
   const waits = one => Object.entries(one.waits).map(([wait, seconds]) => ({ share: seconds / largest, color: WAIT_COLORS[wait], title: `${wait}: ${duration(seconds)}` }));
-  const showWhole = one => () => ask({ title: `Statement in ${one.database}`, fields: [h("pre.statement", one.statement)] });
+  return [heading, one => bar(waits(one))];
+}
+
+const shareColumn = found => [">Share", one => percent(one.loadSeconds / Math.max(0.001, found.loadSeconds))];
+const statementLink = ({ database, statement }) => h("a.quiet", { href: link("statement", { database, statement }) }, h("code.statement", statement));
+
+function statements(found, changes) {
+  const hasChanged = one => changes.some(plan => plan.database === one.database && plan.statement === one.statement);
   const columns = [
-    ["Statement", one => h("button.text", { onclick: showWhole(one) }, h("code.statement", one.statement))],
-    ["Database", one => one.database],
-    ["Load by wait event", one => bar(waits(one))],
-    [">Share", one => percent(one.loadSeconds / Math.max(0.001, found.loadSeconds))],
+    ["Statement", one => h("div.marked", statementLink(one), hasChanged(one) && badge("warn", "plan changed"))],
+    ["Database", one => h("span.name", one.database)],
+    waitColumn("Load by wait event", found.statements),
+    shareColumn(found),
     [">Calls", one => (one.calls ? count(one.calls) : "–")],
     [">Mean time", one => (one.calls ? duration(one.totalMs / one.calls / 1000) : "–")],
     [">Rows per call", one => (one.calls ? decimal(one.rows / one.calls) : "–")],
@@ -35,14 +47,43 @@ function statements(found) {
   return table(columns, found.statements, "No statements in this time range.");
 }
 
+function shares(found, key, heading) {
+  const name = one => (one.name ? h("span.name", one.name) : h("span.remark", one.name === "" ? "none" : "others"));
+  return card(null, null, table([[heading, name], waitColumn("Load", found[key]), shareColumn(found)], found[key], `No load by ${heading.toLowerCase()}.`));
+}
+
+function planChanges(changes) {
+  const columns = [
+    ["Statement", statementLink],
+    ["Role", plan => h("span.name", plan.role)],
+    ["Compute", plan => plan.node],
+    ["Changed", plan => h("time", dateTime(plan.firstUseTime))],
+    [">Calls", plan => count(plan.calls)],
+    [">Mean time", plan => (plan.calls ? duration(plan.totalMs / plan.calls / 1000) : "–")],
+  ];
+  const title = ["Changes of plans", changes.length > MAX_CHANGES && h("small", `the last ${MAX_CHANGES}`)];
+  return changes.length > 0 && card(title, null, table(columns, changes.slice(0, MAX_CHANGES)));
+}
+
 export function insights() {
-  const [node, list] = [nodeChoice(), h("div")];
-  const charts = chartGrid(["load", "statements"], node.parameters);
+  const [node, list, clients, changed] = [nodeChoice(), h("div"), h("div.thirds"), h("div.changes")];
+  const split = select("Split of the load", SPLITS, "statements", () => dispatchEvent(new Event("refresh")));
+  const charts = chartGrid(() => ["load", split.value], node.parameters);
   const refresh = async () => {
     await charts.refresh();
-    refill(list, statements(await call(ofBranch("insights", { seconds: range(), ...node.parameters() }))));
+    const found = await call(ofBranch("insights", { seconds: range(), ...node.parameters() }));
+    refill(clients, shares(found, "roles", "Role"), shares(found, "applications", "Application"), shares(found, "addresses", "Client address"));
+    const isShown = plan => Date.now() - new Date(plan.firstUseTime) < range() * 1000 && (node.parameters().node ?? plan.node) === plan.node;
+    let changes = [];
+    try {
+      changes = (await call(ofBranch("plans"))).plans.filter(isShown);
+    } finally {
+      // The history is also there while the log service is away, and the plans are not.
+      refill(list, statements(found, changes));
+      refill(changed, planChanges(changes));
+    }
   };
-  return { actions: [node.element, rangeChoice()], content: [charts.element, card("Top statements", null, list)], seconds: 5, refresh };
+  return { actions: [split, node.element, rangeChoice()], content: [charts.element, clients, changed, card("Top statements", null, list)], seconds: 5, refresh };
 }
 
 function cacheTiles(found) {
@@ -57,7 +98,7 @@ function cacheTiles(found) {
 
 export function monitoring() {
   const [node, tiles] = [nodeChoice(), h("div.tiles")];
-  const charts = chartGrid(["hitRate", "workingSet", "pageReads", "transactions", "latency", "sessions", "log", "lag"], node.parameters);
+  const charts = chartGrid(["cpu", "memory", "hitRate", "workingSet", "pageReads", "transactions", "latency", "sessions", "log", "lag"], node.parameters);
   const refresh = async () => {
     await charts.refresh();
     refill(tiles, cacheTiles(await call(ofBranch("insights", { seconds: range(), ...node.parameters() }))));

@@ -1,14 +1,16 @@
 //! Charts of a branch's history: the series, and their route.
 
+use std::collections::BTreeSet;
+
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::drawing::{self, Chart, Frame, Series, Unit};
-use super::insights::{CACHE_TIERS, hit_rate, page_reads, summarize, ticks};
+use super::insights::{CACHE_TIERS, hit_rate, page_reads, shares, summarize, ticks};
 use super::parameters::Parameters;
-use super::{Answer, INTERVAL_SECONDS, Interval, Load, Shared, invalid, time_text};
+use super::{Answer, Dimension, INTERVAL_SECONDS, Interval, Load, Share, Shared, StatementCost, invalid, time_text};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
 /// Points of a series, at most.
@@ -18,8 +20,23 @@ const TOP_STATEMENTS: usize = 6;
 /// Colours that are distinct on a light and on a dark background. The last is for "other".
 const COLORS: [u32; 7] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3];
 const WAITS: [&str; 7] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep"];
-const NAMES: [&str; 10] =
-    ["load", "statements", "transactions", "latency", "sessions", "log", "lag", "hitRate", "pageReads", "workingSet"];
+const NAMES: [&str; 15] = [
+    "load",
+    "statements",
+    "transactions",
+    "latency",
+    "sessions",
+    "log",
+    "lag",
+    "hitRate",
+    "pageReads",
+    "workingSet",
+    "roles",
+    "applications",
+    "addresses",
+    "cpu",
+    "memory",
+];
 
 /// Charts for one time range.
 #[derive(Serialize, ToSchema)]
@@ -76,7 +93,41 @@ fn by_statement(steps: &Steps<'_>, intervals: &[&Interval]) -> Vec<Series> {
     own.chain([steps.load("other", TOP_STATEMENTS, |load| rank(load).is_none())]).collect()
 }
 
-fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart, ErrorBody> {
+fn by_share(steps: &Steps<'_>, intervals: &[&Interval], dimension: Dimension) -> Vec<Series> {
+    let top: Vec<_> =
+        shares(intervals, dimension).into_iter().filter_map(|one| one.name).take(TOP_STATEMENTS).collect();
+    let series = |name: &str, rank: Option<usize>| {
+        let counts = |share: &&Share| {
+            share.dimension == dimension && top.iter().position(|name| share.name.as_deref() == Some(name)) == rank
+        };
+        let seconds = |interval: &Interval| interval.shares.iter().filter(counts).map(|share| share.seconds).sum();
+        steps.rate(name, rank.unwrap_or(TOP_STATEMENTS), seconds)
+    };
+    let own = top.iter().enumerate().map(|(at, name)| series(if name.is_empty() { "(none)" } else { name }, Some(at)));
+    own.chain([series("other", None)]).collect()
+}
+
+/// The mean of a value for each node.
+fn by_node(steps: &Steps<'_>, intervals: &[&Interval], of: impl Fn(&Interval) -> Option<f64>) -> Vec<Series> {
+    let nodes: BTreeSet<&str> = intervals.iter().map(|interval| &*interval.node).collect();
+    let all = nodes.into_iter().enumerate().map(|(at, node)| {
+        steps.series(node, at % COLORS.len(), |step| {
+            let own = step.iter().filter(|interval| &*interval.node == node).filter_map(|interval| of(interval));
+            let (count, sum) = own.fold((0.0, 0.0), |(count, sum), value| (count + 1.0, sum + value));
+            (count > 0.0).then_some(sum / count)
+        })
+    });
+    all.collect()
+}
+
+/// The calls of one statement in some intervals, and their time in milliseconds.
+fn cost_of(step: &[&Interval], database: &str, statement: &str) -> (f64, f64) {
+    let is_meant = |cost: &&StatementCost| &*cost.database == database && &*cost.statement == statement;
+    let costs = step.iter().flat_map(|interval| &interval.statements).filter(is_meant);
+    costs.fold((0.0, 0.0), |(calls, ms), cost| (calls + cost.calls as f64, ms + cost.total_ms))
+}
+
+fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Parameters) -> Result<Chart, ErrorBody> {
     const TIER_COLORS: [usize; 4] = [0, 2, 4, 3];
     let is_used = |series: &Series| series.values.iter().flatten().any(|value| *value > 0.0);
     let (title, unit, stacked, series): (&str, Unit, bool, Vec<Series>) = match name {
@@ -131,6 +182,31 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart
             let cache = steps.maximum("cache in memory", 6, |interval| Some(interval.cache_bytes as f64));
             ("Working set", Unit::Bytes, false, vec![used, cache])
         }
+        "roles" => ("Active sessions by role", Unit::Count, true, by_share(steps, intervals, Dimension::Role)),
+        "applications" => {
+            ("Active sessions by application", Unit::Count, true, by_share(steps, intervals, Dimension::Application))
+        }
+        "addresses" => {
+            ("Active sessions by client address", Unit::Count, true, by_share(steps, intervals, Dimension::Address))
+        }
+        "cpu" => ("CPU cores in use", Unit::Count, false, by_node(steps, intervals, |interval| interval.cpu_cores)),
+        "memory" => {
+            let used = by_node(steps, intervals, |interval| Some(interval.memory_bytes? as f64));
+            ("Memory in use", Unit::Bytes, false, used)
+        }
+        "statementTime" | "statementCalls" => {
+            let Some((database, statement)) = parameters.text("database").zip(parameters.text("statement")) else {
+                return Err(invalid(format!("the chart {name} needs the parameters database and statement")));
+            };
+            let cost = |step: &[&Interval]| cost_of(step, database, statement);
+            if name == "statementTime" {
+                let mean = |(calls, ms): (f64, f64)| (calls > 0.0).then_some(ms / calls);
+                ("Mean time", Unit::Milliseconds, false, vec![steps.series("mean", 2, |step| mean(cost(step)))])
+            } else {
+                let calls = steps.rate("calls", 0, |interval| cost(&[interval]).0);
+                ("Calls per second", Unit::PerSecond, true, vec![calls])
+            }
+        }
         _ => return Err(invalid(format!("there is no chart {name:?}; there are {}", NAMES.join(", ")))),
     };
     Ok(Chart { name: name.to_owned(), title: title.to_owned(), unit, stacked, series, svg: None })
@@ -139,7 +215,9 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart
 /// Returns the metrics history of a branch as time series, and optionally as SVG drawings.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/charts",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet; by default all"),
+        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, roles, applications, addresses, cpu, memory; by default all of these. statementTime and statementCalls show one statement"),
+        ("database" = Option<String>, Query, description = "The database of that statement"),
+        ("statement" = Option<String>, Query, description = "That statement, as the insights give it"),
         ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
         ("node" = Option<String>, Query, description = "One compute; by default all computes of the branch"),
         ("width" = Option<u32>, Query, description = "The width of the SVG drawings in pixels; without it, none are returned"),
@@ -152,7 +230,10 @@ pub(super) async fn list_charts(
     headers: HeaderMap,
 ) -> Answer {
     let branch = console.branch(&headers, Scope::Read, &path).await?;
-    let parameters = Parameters::parse(query.as_deref(), &["charts", "seconds", "node", "width", "utcOffsetMinutes"])?;
+    let parameters = Parameters::parse(
+        query.as_deref(),
+        &["charts", "seconds", "node", "width", "utcOffsetMinutes", "database", "statement"],
+    )?;
     let (seconds, width) = (parameters.seconds()?, parameters.number("width", 200..=4000, 0)? as u32);
     let utc_offset_seconds = parameters.number("utcOffsetMinutes", -1440..=1440, 0)? * 60;
     let names: Vec<&str> = parameters.text("charts").map_or(NAMES.to_vec(), |names| names.split(',').collect());
@@ -171,7 +252,10 @@ pub(super) async fn list_charts(
         let until = |time: u64| intervals.partition_point(|interval| interval.time <= time);
         let ends = (first..=last).step_by(step as usize);
         let steps = Steps(ends.map(|end| &intervals[until(end.saturating_sub(step))..until(end)]).collect());
-        names.iter().map(|name| chart(name, &steps, &intervals)).collect::<Result<Vec<Chart>, ErrorBody>>()?
+        names
+            .iter()
+            .map(|name| chart(name, &steps, &intervals, &parameters))
+            .collect::<Result<Vec<Chart>, ErrorBody>>()?
     };
     if width > 0 {
         let frame = Frame { width, first: first.cast_signed() + utc_offset_seconds, step: step.cast_signed() };

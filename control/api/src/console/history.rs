@@ -44,6 +44,12 @@ pub struct Interval {
     pub working_set_bytes: u64,
     /// Capacity of the page cache in memory.
     pub cache_bytes: u64,
+    /// The cores that the compute's process has used on average. A process may run several computes.
+    pub cpu_cores: Option<f64>,
+    /// The resident memory of that process, without pages of files.
+    pub memory_bytes: Option<u64>,
+    /// The sampled time by role, application and address.
+    pub shares: Vec<Share>,
     /// Sampled time of running statements. The smaller entries are summed up without a statement.
     pub load: Vec<Load>,
     /// The completed statements that took the most time.
@@ -57,6 +63,28 @@ pub struct Load {
     /// The statement, by [`statement_text`]; empty for all others.
     pub statement: Arc<str>,
     /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    pub wait: Arc<str>,
+    /// The time.
+    pub seconds: f64,
+}
+
+/// A property of sessions by which their load is split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum Dimension {
+    Role,
+    Application,
+    Address,
+}
+
+/// Time that the sessions of one role, application or address spent with one wait event.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Share {
+    /// The kind of `name`.
+    pub dimension: Dimension,
+    /// `None` for the sum of the smaller entries.
+    pub name: Option<Arc<str>>,
+    /// As in [`Load`].
     pub wait: Arc<str>,
     /// The time.
     pub seconds: f64,
@@ -86,13 +114,14 @@ impl Interval {
     fn texts(&mut self) -> impl Iterator<Item = &mut Arc<str>> {
         let load = self.load.iter_mut().flat_map(|load| [&mut load.database, &mut load.statement, &mut load.wait]);
         let costs = self.statements.iter_mut().flat_map(|cost| [&mut cost.database, &mut cost.statement]);
-        [&mut self.branch, &mut self.node].into_iter().chain(load).chain(costs)
+        let shares = self.shares.iter_mut().flat_map(|share| share.name.iter_mut().chain([&mut share.wait]));
+        [&mut self.branch, &mut self.node].into_iter().chain(load).chain(costs).chain(shares)
     }
 
     /// Its memory without the texts.
     fn bytes(&self) -> usize {
         let lists = self.load.capacity() * size_of::<Load>() + self.statements.capacity() * size_of::<StatementCost>();
-        size_of::<Interval>() + lists
+        size_of::<Interval>() + lists + self.shares.capacity() * size_of::<Share>()
     }
 }
 

@@ -1,5 +1,5 @@
-//! The console, and the part of the admin API that asks other processes: health, events, sessions, tables, query insights, SQL,
-//! replication, log nodes and shards.
+//! The console, and the part of the admin API that asks other processes: health, events, sessions, schemas, roles, query
+//! insights, SQL, replication, log nodes and shards.
 //!
 //! Data about a branch is in the memory of its computes. This module asks them through a [`Backend`], and keeps a copy of their
 //! [`History`], so that it outlives a failover.
@@ -17,11 +17,11 @@ mod log;
 mod node;
 mod parameters;
 mod replication;
+mod schema;
 mod sessions;
 mod shards;
 mod sql;
 mod sql_client;
-mod tables;
 mod usage;
 
 use std::collections::HashMap;
@@ -38,14 +38,16 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
-pub use history::{History, INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
+pub use history::{Dimension, History, INTERVAL_SECONDS, Interval, Load, Share, StatementCost, statement_text};
+pub use insights::plans::{MAX_PLANS, Plan};
 pub use node::Question;
 use parking_lot::Mutex;
 pub use replication::Flow;
+pub use schema::roles::{Database, Role, Roles};
+pub use schema::tables::{ScanCounts, Table, TableColumn, TableFilter, TableIndex, Tables};
 use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use sql_client::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlStream, SqlTarget};
-pub use tables::{ScanCounts, Table, TableIndex, Tables};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::OpenApi;
@@ -152,7 +154,15 @@ impl Console {
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
             .route(&branch("replication"), get(replication::list_flows))
-            .route(&branch("tables"), get(tables::list_tables))
+            .route(&branch("tables"), get(schema::tables::list_tables))
+            .route(&branch("roles"), get(schema::roles::list_roles))
+            .route(&branch("roles:create"), post(schema::roles::create_role))
+            .route(&branch("roles:setPassword"), post(schema::roles::set_password))
+            .route(&branch("roles:drop"), post(schema::roles::drop_role))
+            .route(&branch("databases:create"), post(schema::roles::create_database))
+            .route(&branch("databases:drop"), post(schema::roles::drop_database))
+            .route(&branch("schema:diff"), post(schema::diff::diff_schemas))
+            .route(&branch("plans"), get(insights::plans::list_plans))
             .route(&branch("indexAdvice"), get(advisor::get_index_advice))
             .route(&branch("indexAdvice:verify"), post(advisor::verify_indexes))
             .route(&branch("damage:repair"), post(damage::repair_damage))
@@ -248,7 +258,15 @@ pub fn time_text(time_us: u64) -> String {
     sessions::cancel_statement,
     sessions::terminate_session,
     replication::list_flows,
-    tables::list_tables,
+    schema::tables::list_tables,
+    schema::roles::list_roles,
+    schema::roles::create_role,
+    schema::roles::set_password,
+    schema::roles::drop_role,
+    schema::roles::create_database,
+    schema::roles::drop_database,
+    schema::diff::diff_schemas,
+    insights::plans::list_plans,
     advisor::get_index_advice,
     advisor::verify_indexes,
     damage::repair_damage,

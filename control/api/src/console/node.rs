@@ -1,5 +1,6 @@
 //! Requests to the compute processes of a cluster.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use alluvium_cluster::{NodeState, NodeStatus};
@@ -10,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::advisor::AdvisorQuestion;
-use super::{Console, Interval, Signal};
+use super::{Console, Interval, Signal, SqlRequest, TableFilter, sql_client};
 use crate::admin::ErrorBody;
 
 /// The longest wait for the directory, and for an answer from a process's memory.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for sizes of tables, which read pages.
+/// The same for roles and sizes of tables, which read pages.
 const TABLES_TIMEOUT: Duration = Duration::from_secs(30);
 /// Answers about history that one round reads from a process.
 const MAX_HISTORY_PAGES: usize = 64;
@@ -29,7 +30,16 @@ pub enum Question {
     /// Cancels a statement or ends a session. Answered with whether the session was found.
     Signal { branch: String, session: Signal, terminate: bool },
     /// Answered with [`super::Tables`], or null if the branch is not served there.
-    Tables { branch: String, database: String },
+    Tables {
+        branch: String,
+        database: String,
+        #[serde(default)]
+        filter: TableFilter,
+    },
+    /// Answered with [`super::Roles`], or null if the branch is not served there.
+    Roles { branch: String },
+    /// Answered with the [`super::Plan`]s of one statement, given by its database and text, or else with the changes of all.
+    Plans { branch: String, statement: Option<(String, String)> },
     /// Answered with the [`super::ScanCounts`] of some tables and indexes, by their OIDs, for each compute of the branch there.
     Scans { branch: String, database: String, relations: Vec<u32> },
     /// Answered with the [`alluvium_cluster::health::damage::Affected`] relations of some ranges of pages, or null if the branch is not served there.
@@ -69,11 +79,43 @@ impl Console {
         node: &NodeStatus,
         question: &Question,
     ) -> Result<T, ErrorBody> {
-        let patience = if matches!(question, Question::Tables { .. }) { TABLES_TIMEOUT } else { ANSWER_TIMEOUT };
+        let patience = if matches!(question, Question::Tables { .. } | Question::Roles { .. }) {
+            TABLES_TIMEOUT
+        } else {
+            ANSWER_TIMEOUT
+        };
         let patience = if let Question::Advisor { asked, .. } = question { asked.timeout() } else { patience };
         let answer = timeout(patience, self.backend.ask(&node.node.admin_address, question)).await;
         let answer = answer.map_err(|_| unavailable(format!("compute {} does not answer", node.name)))??;
         serde_json::from_value(answer).map_err(|error| unavailable(format!("compute {}: {error}", node.name)))
+    }
+
+    /// The answer of the first compute that serves a branch, which is started if it is not running. Other processes answer null.
+    pub(super) async fn ask_branch<T: DeserializeOwned>(
+        &self,
+        branch: &str,
+        question: &Question,
+    ) -> Result<T, ErrorBody> {
+        if let Some(answer) = self.first_answer(question).await? {
+            return Ok(answer);
+        }
+        // A suspended instance is resumed by a connection, which ends when it is asked for a password.
+        let target = self.sql_target(branch, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), false).await?;
+        sql_client::run(&*self.backend, &target, &SqlRequest { user: "postgres".to_owned(), ..SqlRequest::default() })
+            .await;
+        self.first_answer(question).await?.ok_or_else(|| unavailable(format!("no compute serves branch {branch} now")))
+    }
+
+    async fn first_answer<T: DeserializeOwned>(&self, question: &Question) -> Result<Option<T>, ErrorBody> {
+        let mut failure = None;
+        for process in self.processes().await? {
+            match self.ask::<Option<T>>(&process, question).await {
+                Ok(Some(answer)) => return Ok(Some(answer)),
+                Ok(None) => {}
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        failure.map_or(Ok(None), Err)
     }
 
     /// Copies the intervals that are new. A process that does not answer is asked for the same again in the next round.

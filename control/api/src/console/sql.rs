@@ -11,6 +11,7 @@ use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use serde::Serialize;
+use tokio::sync::SemaphorePermit;
 use utoipa::ToSchema;
 
 use super::node::unavailable;
@@ -27,7 +28,21 @@ pub(super) struct Endpoints {
     read_connection_string: Option<String>,
 }
 
+/// The address of the API's caller, unless it is this process.
+pub(super) type Peer = Option<Extension<ConnectInfo<SocketAddr>>>;
+
 impl Console {
+    /// One of the places for SQL requests, and the compute that runs the caller's.
+    pub(super) async fn admit(&self, branch: &str, peer: Peer) -> Result<(SemaphorePermit<'_>, SqlTarget), ErrorBody> {
+        let busy = |_| {
+            ErrorBody::new(StatusCode::TOO_MANY_REQUESTS, "RESOURCE_EXHAUSTED", "too many SQL requests are running")
+        };
+        let permit = self.sql_requests.try_acquire().map_err(busy)?;
+        let client = peer.map_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), |Extension(ConnectInfo(peer))| peer);
+        let is_local = matches!(self.access, Access::Open) && client.ip().is_loopback();
+        Ok((permit, self.sql_target(branch, client, is_local).await?))
+    }
+
     pub(super) async fn sql_target(
         &self,
         branch: &str,
@@ -64,7 +79,7 @@ impl Console {
 pub(super) async fn run_sql(
     State(console): Shared,
     Path(path): Path<(String, String)>,
-    peer: Option<Extension<ConnectInfo<SocketAddr>>>,
+    peer: Peer,
     headers: HeaderMap,
     body: Bytes,
 ) -> Answer {
@@ -74,12 +89,7 @@ pub(super) async fn run_sql(
     if request.user.is_empty() {
         return Err(invalid("user is empty"));
     }
-    let busy =
-        |_| ErrorBody::new(StatusCode::TOO_MANY_REQUESTS, "RESOURCE_EXHAUSTED", "too many SQL requests are running");
-    let _permit = console.sql_requests.try_acquire().map_err(busy)?;
-    let client = peer.map_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), |Extension(ConnectInfo(peer))| peer);
-    let is_local = matches!(console.access, Access::Open) && client.ip().is_loopback();
-    let target = console.sql_target(&branch, client, is_local).await?;
+    let (_permit, target) = console.admit(&branch, peer).await?;
     Ok(json(&sql_client::run(&*console.backend, &target, &request).await))
 }
 

@@ -151,14 +151,29 @@ fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
 /// Runs a request in a session of its own. Dropping the future closes the connection, which cancels the statement.
 pub(super) async fn run(backend: &dyn Backend, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
     let mut answer = SqlAnswer::default();
-    answer.failure = session(backend, target, request, &mut answer).await.err();
+    answer.failure = session(backend, target, request, (MAX_ROWS, MAX_ANSWER_BYTES), &mut answer).await.err();
     answer
 }
+
+/// The same with all rows, for which only the limit of the connection holds.
+pub(super) async fn read_all(
+    backend: &dyn Backend,
+    target: &SqlTarget,
+    request: &SqlRequest,
+) -> Result<Vec<SqlResult>, SqlFailure> {
+    let mut answer = SqlAnswer::default();
+    session(backend, target, request, (usize::MAX, usize::MAX), &mut answer).await?;
+    Ok(answer.results)
+}
+
+/// The rows of each result that are kept, and the bytes of all.
+type Limits = (usize, usize);
 
 async fn session(
     backend: &dyn Backend,
     target: &SqlTarget,
     request: &SqlRequest,
+    limits: Limits,
     answer: &mut SqlAnswer,
 ) -> Result<(), SqlFailure> {
     let mut config = Config::new();
@@ -211,7 +226,7 @@ async fn session(
         }
     };
     let running = async {
-        let outcome = timeout(RUN_TIMEOUT, statements(&client, request, answer)).await;
+        let outcome = timeout(RUN_TIMEOUT, statements(&client, request, limits, answer)).await;
         answer.duration_ms = begun.elapsed().as_micros() as f64 / 1e3;
         let late = |_| failure("57014", format!("the request was cancelled after {} s", RUN_TIMEOUT.as_secs()));
         outcome.map_err(late)??;
@@ -244,9 +259,16 @@ async fn leaves_transaction_open(client: &Client, notices: &Mutex<Vec<String>>) 
     ended && warnings.is_empty()
 }
 
-async fn statements(client: &Client, request: &SqlRequest, answer: &mut SqlAnswer) -> Result<(), SqlFailure> {
+async fn statements(
+    client: &Client,
+    request: &SqlRequest,
+    limits: Limits,
+    answer: &mut SqlAnswer,
+) -> Result<(), SqlFailure> {
     let Some(explain) = request.explain else {
-        return read_results(client, &request.sql, &mut answer.results).await.map_err(|error| failure_of(&error, 0));
+        return read_results(client, &request.sql, limits, &mut answer.results)
+            .await
+            .map_err(|error| failure_of(&error, 0));
     };
     let prefix = if explain == Explain::Analyze { "EXPLAIN (ANALYZE, FORMAT JSON) " } else { "EXPLAIN (FORMAT JSON) " };
     let (text, mut results) = (format!("{prefix}{}", request.sql), Vec::new());
@@ -254,7 +276,7 @@ async fn statements(client: &Client, request: &SqlRequest, answer: &mut SqlAnswe
         // Parse refuses a second statement, which a simple query would run. The transaction ends with the connection.
         client.prepare(&text).await?;
         client.batch_execute("BEGIN").await?;
-        read_results(client, &text, &mut results).await
+        read_results(client, &text, limits, &mut results).await
     };
     explained.await.map_err(|error| failure_of(&error, prefix.len()))?;
     let plan = results.first().and_then(|result| serde_json::from_str(result.rows.first()?.first()?.as_ref()?).ok());
@@ -263,7 +285,12 @@ async fn statements(client: &Client, request: &SqlRequest, answer: &mut SqlAnswe
     Ok(())
 }
 
-async fn read_results(client: &Client, text: &str, results: &mut Vec<SqlResult>) -> Result<(), tokio_postgres::Error> {
+async fn read_results(
+    client: &Client,
+    text: &str,
+    (max_rows, max_bytes): Limits,
+    results: &mut Vec<SqlResult>,
+) -> Result<(), tokio_postgres::Error> {
     let mut messages = pin!(client.simple_query_raw(text).await?);
     let (mut result, mut bytes) = (SqlResult::default(), 0);
     while let Some(message) = messages.try_next().await? {
@@ -273,10 +300,10 @@ async fn read_results(client: &Client, text: &str, results: &mut Vec<SqlResult>)
             }
             SimpleQueryMessage::Row(row) => {
                 result.row_count += 1;
-                if result.rows.len() < MAX_ROWS && bytes <= MAX_ANSWER_BYTES {
+                if result.rows.len() < max_rows && bytes <= max_bytes {
                     let values = (0..row.len()).map(|at| row.try_get(at)).collect::<Result<Vec<_>, _>>()?;
                     bytes += values.iter().map(|value| size_of::<String>() + value.map_or(0, str::len)).sum::<usize>();
-                    if bytes <= MAX_ANSWER_BYTES {
+                    if bytes <= max_bytes {
                         result.rows.push(values.into_iter().map(|value| value.map(str::to_owned)).collect());
                     }
                 }

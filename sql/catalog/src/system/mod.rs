@@ -40,6 +40,7 @@ pub use routines::{
 };
 pub(super) use routines::{builtin_operator, extension_function, function_arguments, function_result};
 pub(super) use rows::text_array_or_null;
+pub use statistics::plans::PlanPeriod;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::Wanted;
 
@@ -108,6 +109,8 @@ pub struct SystemContext<'a> {
     pub eval: &'a EvalContext,
     /// The objects whose rows are asked for; none: all.
     pub wanted: Option<&'a Wanted>,
+    /// Reads the server's history of plans.
+    pub statement_plans: &'a dyn Fn() -> Vec<PlanPeriod>,
 }
 
 impl SystemContext<'_> {
@@ -164,6 +167,7 @@ static VIEWS: &[&[SystemView]] = &[
     replication::slots::VIEWS,
     replication::stores::VIEWS,
     triggers::VIEWS,
+    statistics::plans::VIEWS,
     statistics::VIEWS,
     extended_statistics::VIEWS,
     empty::VIEWS,

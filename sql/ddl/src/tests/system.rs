@@ -16,6 +16,7 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
         statement: None,
         eval: &eval,
         wanted: None,
+        statement_plans: &Vec::new,
     })
     .unwrap()
 }
@@ -30,6 +31,7 @@ fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind,
         statement: None,
         eval: &eval,
         wanted: Some(&wanted),
+        statement_plans: &Vec::new,
     };
     is_search.then(|| (view.rows)(&context).unwrap())
 }

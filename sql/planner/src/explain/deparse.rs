@@ -16,6 +16,8 @@ pub(crate) struct Names<'a> {
     pub subplans: &'a dyn Fn(&Expr) -> String,
     /// Names user-defined types and prints literals.
     pub eval: &'a EvalContext,
+    /// Prints `?` for a constant, and for a list of them.
+    pub hides_constants: bool,
 }
 
 /// Shows an expression.
@@ -23,6 +25,7 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
     let show = |expr: &Expr| deparse(expr, names);
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
+        Expr::Literal { .. } if names.hides_constants => "?".to_owned(),
         Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
         Expr::Literal { value, data_type } => literal(&unmarked(value), *data_type, names.eval),
         Expr::Call { function, args, .. } if function.is(&ASCII_PATTERN) => show(&args[0]),
@@ -178,7 +181,11 @@ fn literal_array(values: &[Expr], eval: &EvalContext) -> Option<String> {
 
 /// The values of a list, written as an array.
 pub(super) fn array_of(values: &[Expr], names: &Names<'_>) -> String {
-    literal_array(values, names.eval).unwrap_or_else(|| {
+    let constant = match names.hides_constants {
+        true => values.iter().all(|value| matches!(value, Expr::Literal { .. })).then(|| "?".to_owned()),
+        false => literal_array(values, names.eval),
+    };
+    constant.unwrap_or_else(|| {
         format!("ARRAY[{}]", values.iter().map(|value| deparse(value, names)).collect::<Vec<_>>().join(", "))
     })
 }

@@ -6,6 +6,7 @@
 pub(crate) mod buffers;
 pub(crate) mod deparse;
 pub(crate) mod format;
+pub(crate) mod outline;
 mod rows_read;
 mod scans;
 mod streaming;
@@ -104,18 +105,7 @@ pub fn explain(
     let plan = &*planned.plan;
     let unused: Vec<_> =
         planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")).collect();
-    let tables = RefCell::new(Vec::new());
-    collect_tables(plan, &mut tables.borrow_mut());
-    let explainer = Explainer {
-        eval,
-        options,
-        actuals,
-        tables: tables.into_inner(),
-        subplans: RefCell::default(),
-        next: RefCell::new(1),
-        ctes: RefCell::default(),
-    };
-    let mut shown = explainer.show(plan, &mut Vec::new());
+    let mut shown = Explainer::new(plan, options, actuals, eval).show(plan, &mut Vec::new());
     if !unused.is_empty() {
         shown.note_columnar(unused.join("; "));
     }
@@ -155,9 +145,18 @@ struct Explainer<'a> {
     subplans: RefCell<Vec<(*const Plan, String, bool)>>,
     next: RefCell<usize>,
     ctes: RefCell<Vec<(usize, String)>>,
+    /// Shows the plan as it was made, without constants and without the state of the columnar engine.
+    hides_constants: bool,
 }
 
-impl Explainer<'_> {
+impl<'a> Explainer<'a> {
+    fn new(plan: &Plan, options: &'a ExplainOptions, actuals: Option<&'a Actuals>, eval: &'a EvalContext) -> Self {
+        let mut tables = Vec::new();
+        collect_tables(plan, &mut tables);
+        let (subplans, ctes) = Default::default();
+        Self { eval, options, actuals, tables, subplans, next: RefCell::new(1), ctes, hides_constants: false }
+    }
+
     /// Names of a node's output columns, by the aliases of the tables they come from.
     fn names(&self, plan: &Plan) -> Vec<String> {
         let names = match &plan.node {
@@ -292,7 +291,13 @@ impl Explainer<'_> {
         let input = self.input_names(plan);
         let label = |expr: &Expr| self.label(expr);
         let around = outer.clone();
-        let names = Names { input: &input, outer: &around, subplans: &label, eval: self.eval };
+        let names = Names {
+            input: &input,
+            outer: &around,
+            subplans: &label,
+            eval: self.eval,
+            hides_constants: self.hides_constants,
+        };
         let text = |expr: &Expr| deparse(expr, &names);
         let list = |exprs: &[Expr]| exprs.iter().map(text).collect::<Vec<_>>().join(", ");
         let mut properties: Vec<(&'static str, String)> = Vec::new();
@@ -485,7 +490,7 @@ impl Explainer<'_> {
             Node::Columnar { part, fallback, order, options } => {
                 let falls_back = match self.actuals {
                     Some(actuals) => measured(fallback, actuals).is_some_and(|node| node.loops > 0),
-                    None => !options.waits && !part.is_ready(),
+                    None => !self.hides_constants && !options.waits && !part.is_ready(),
                 };
                 if falls_back {
                     let mut shown = self.node_of_input(fallback, outer);
@@ -496,7 +501,7 @@ impl Explainer<'_> {
                     let keys: Vec<_> = order.iter().map(|key| sort_key(key, &names)).collect();
                     properties.push(("Sort Key", keys.join(", ")));
                 }
-                properties.push(("Columnar", part.outcome()));
+                properties.extend((!self.hides_constants).then(|| ("Columnar", part.outcome())));
                 children.push((None, self.show(part.plan(), outer)));
                 "Custom Scan (Columnar)".into()
             }

@@ -93,6 +93,12 @@ fn index_name(table: &Table, index: Option<&Index>) -> String {
     quote_identifier(index.map_or(primary, |index| index.name.as_str()))
 }
 
+/// A column or an expression of an index.
+fn key_name(table: &Table, index: &Index, at: usize, names: &Names<'_>) -> String {
+    let name = index.column_name(table, &index.columns[at], names.eval);
+    if names.hides_constants { alluvium_syntax::without_literals(&name) } else { name }
+}
+
 fn operator_term(table: &Table, index: &Index, condition: &IndexCondition<Expr>, names: &Names<'_>) -> String {
     let (column, operator) = column_and_operator(table, index, condition, names);
     format!("({column} {operator} {})", deparse(&condition.value, names))
@@ -104,13 +110,13 @@ fn column_and_operator<V>(
     condition: &IndexCondition<V>,
     names: &Names<'_>,
 ) -> (String, &'static str) {
-    let column = index.column_name(table, &index.columns[condition.column], names.eval);
+    let column = key_name(table, index, condition.column, names);
     (column, condition.operator.symbol().expect("indexes are searched by operators"))
 }
 
 fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: &Names<'_>) -> Vec<String> {
     let name = |(at, key): (usize, &KeyColumn)| match index.filter(|index| at < index.columns.len()) {
-        Some(index) => index.column_name(table, &index.columns[at], names.eval),
+        Some(index) => key_name(table, index, at, names),
         None => table.columns[key.column].name.clone(),
     };
     let columns: Vec<String> = table.entry_columns(index).iter().enumerate().map(name).collect();

@@ -58,7 +58,7 @@ impl Explainer<'_> {
     ) -> String {
         let text = |key: &Expr, side: &Plan| {
             let input = self.names(side);
-            deparse(key, &Names { input: &input, outer: names.outer, subplans: names.subplans, eval: self.eval })
+            deparse(key, &Names { input: &input, ..*names })
         };
         conjunction(keys.map(|(a, b)| format!("({} = {})", text(a, left), text(b, right))).collect())
     }

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{Transaction, TransactionOptions};
-use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
+use alluvium_catalog::{Catalog, IndexColumn, POSTGRES_DATABASE_OID, Table};
 use alluvium_storage::TreeId;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
 
 use crate::transactions::advisory::lock_entry;
 use crate::{ActivityState, Server};
@@ -17,6 +19,12 @@ use crate::{ActivityState, Server};
 pub struct RunningStatement {
     /// The session's database.
     pub database: String,
+    /// The role that has logged in.
+    pub role: String,
+    /// Its `application_name`.
+    pub application: Arc<str>,
+    /// `address:port` of the client; empty for a job.
+    pub client: String,
     /// The beginning of the statement, without literals.
     pub text: String,
     /// Its wait event; `None` while it computes.
@@ -67,19 +75,29 @@ pub struct IndexSize {
     pub is_constraint: bool,
 }
 
+/// The parts of a table, without the constants of their definitions.
+pub struct TableStructure {
+    /// The name and type of each column, and whether it is NOT NULL.
+    pub columns: Vec<(String, String, bool)>,
+    /// The OID of each index, and a summary such as `UNIQUE btree (a, b DESC)`.
+    pub keys: Vec<(u32, String)>,
+}
+
 impl Server {
     /// The statements that are running now. Cheap enough for sampling: reads neither the lock table nor a page.
     pub fn running_statements(&self) -> Vec<RunningStatement> {
         // Thousands of sessions may wait in the same statement.
         let mut redacted = hashbrown::HashMap::new();
         let running = self.activity.sessions().into_iter().filter_map(|session| {
-            let (query, wait) = {
+            let (query, application, wait) = {
                 let now = session.now.lock();
-                (now.state == ActivityState::Active).then(|| (now.query.clone(), session.interrupt.wait()))?
+                (now.state == ActivityState::Active)
+                    .then(|| (now.query.clone(), now.application_name.clone(), session.interrupt.wait()))?
             };
             let text =
                 redacted.entry(query).or_insert_with_key(|query| alluvium_syntax::without_literals(query)).clone();
-            Some(RunningStatement { database: session.database.clone(), text, wait })
+            let (database, role, client) = (session.database.clone(), session.user.clone(), session.client.clone());
+            Some(RunningStatement { database, role, application, client, text, wait })
         });
         running.collect()
     }
@@ -142,14 +160,42 @@ impl Server {
 
     /// The permanent tables of a database that hold rows. Takes no locks, and reads a few pages of each tree. 3D000 for an unknown
     /// database.
-    pub fn table_sizes(&self, database: &str) -> Result<Vec<TableSize>> {
+    ///
+    /// Only those are measured for whose schema and name `is_wanted` holds.
+    pub fn table_sizes(&self, database: &str, is_wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<TableSize>> {
         let catalog = self.catalogs.committed(self.database_oid(database)?)?;
         let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
         let transaction = self.store.begin(options, Arc::default())?;
-        let tables = catalog.tables().filter(|table| !table.is_partitioned());
+        let tables = catalog.tables().filter(|table| {
+            !table.is_partitioned() && is_wanted(catalog.schema_name(table.schema).unwrap_or_default(), &table.name)
+        });
         let sizes = tables.map(|table| table_size(&catalog, table, &*transaction)).collect();
         transaction.rollback();
         sizes
+    }
+
+    /// The columns and index keys of a table; `None` if it does not exist. 3D000 for an unknown database.
+    pub fn table_structure(&self, database: &str, table: u32) -> Result<Option<TableStructure>> {
+        let catalog = self.catalogs.committed(self.database_oid(database)?)?;
+        let Some(table) = catalog.table(table) else { return Ok(None) };
+        let eval = EvalContext::detached_with(Some(catalog.clone()));
+        let live = table.columns.iter().filter(|column| !column.dropped);
+        let columns = live.map(|column| (column.name.clone(), column.data_type.full_name(&eval), column.not_null));
+        let primary = table.primary_key.iter().map(|key| {
+            let names: Vec<_> = key.columns.iter().map(|at| quote_identifier(&table.columns[*at].name)).collect();
+            (key.oid, format!("PRIMARY KEY ({})", names.join(", ")))
+        });
+        let others = table.indexes.iter().map(|index| {
+            let key = |key: &IndexColumn| {
+                let name = alluvium_syntax::without_literals(&index.column_name(table, key, &eval));
+                if key.descending { name + " DESC" } else { name }
+            };
+            let keys = index.columns.iter().map(key).collect::<Vec<_>>().join(", ");
+            let (unique, method) = (if index.unique { "UNIQUE " } else { "" }, index.method.name());
+            let partial = if index.predicate.is_some() { " WHERE …" } else { "" };
+            (index.oid, format!("{unique}{method} ({keys}){partial}"))
+        });
+        Ok(Some(TableStructure { columns: columns.collect(), keys: primary.chain(others).collect() }))
     }
 }
 

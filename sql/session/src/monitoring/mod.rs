@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod advisor;
 pub(crate) mod inspection;
+pub(crate) mod plan_history;
 pub(crate) mod signals;
 pub(crate) mod statement_log;
 pub(crate) mod statement_statistics;

@@ -3,7 +3,7 @@
 //! A session adds to the pending totals of its stripe. They are merged into the server's when they grow large, and before a read.
 
 use std::hash::BuildHasher;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::striped::Striped;
@@ -11,17 +11,19 @@ use alluvium_types::functions::system::information::StatementTotals;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::plan_history::{PlanHistory, RecordedPlan, Uses};
+
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
 /// Statements in each. Beyond it, the half that has run least is forgotten.
 const MAX_STATEMENTS: usize = 320;
 /// The memory of the pending totals of a stripe, with their texts.
-const MAX_PENDING_BYTES: usize = 64 << 10;
+const MAX_PENDING_BYTES: usize = 80 << 10;
 
 /// A statement's text with `$1` … in place of its literals, and a number for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shaped {
-    text: Arc<str>,
+    pub(super) text: Arc<str>,
     pub(super) id: i64,
 }
 
@@ -39,6 +41,8 @@ pub(crate) struct Call {
     pub role: u32,
     pub database: u32,
     pub is_nested: bool,
+    /// The start of its last fetch, microseconds since 2000-01-01 UTC. Not set for a nested one.
+    pub begun_us: i64,
     pub spent_us: i64,
     /// The rows that it has returned or changed.
     pub rows: u64,
@@ -54,33 +58,48 @@ pub(crate) struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
     /// Locked before a shard.
     pending: Striped<Pending>,
+    pub(super) plans: PlanHistory,
 }
 
 #[derive(Default)]
 struct Pending {
-    totals: HashMap<Key, StatementTotals>,
+    /// By statement, and by a number for the plan and its catalog version.
+    totals: HashMap<(Key, i64), (StatementTotals, PendingPlan)>,
     bytes: usize,
+}
+
+/// The plan of some pending totals, and the starts of their first and last executions.
+struct PendingPlan {
+    /// The fields of a [`RecordedPlan`].
+    plan: Option<(i64, u64, Weak<String>)>,
+    first_us: i64,
+    last_us: i64,
 }
 
 impl StatementStatistics {
     /// Adds an execution by a process. Returns whether it is among the first few since the pending totals were merged.
-    pub(crate) fn add(&self, process: u32, shaped: &Shaped, call: &Call) -> bool {
-        let &Call { role, database, is_nested, spent_us, rows, reads } = call;
+    pub(crate) fn add(&self, process: u32, shaped: &Shaped, plan: Option<&RecordedPlan>, call: &Call) -> bool {
+        let &Call { role, database, is_nested, begun_us, spent_us, rows, reads } = call;
         let ms = spent_us as f64 / 1e3;
         let pending = &mut *self.pending.lock(process);
-        let totals = pending.totals.entry((role, database, shaped.id, is_nested)).or_insert_with(|| {
-            pending.bytes += size_of::<(Key, StatementTotals)>() + shaped.text.len();
-            let (id, text) = (shaped.id, shaped.text.clone());
-            StatementTotals {
-                role,
-                database,
-                id,
-                is_nested,
-                text,
-                least_ms: f64::INFINITY,
-                ..StatementTotals::default()
-            }
-        });
+        let number = plan.map_or(0, |plan| plan.id ^ plan.catalog_version.cast_signed());
+        let (totals, used) =
+            pending.totals.entry(((role, database, shaped.id, is_nested), number)).or_insert_with(|| {
+                pending.bytes += size_of::<((Key, i64), (StatementTotals, PendingPlan))>() + shaped.text.len();
+                let (id, text) = (shaped.id, shaped.text.clone());
+                let totals = StatementTotals {
+                    role,
+                    database,
+                    id,
+                    is_nested,
+                    text,
+                    least_ms: f64::INFINITY,
+                    ..StatementTotals::default()
+                };
+                let plan = plan.map(|plan| (plan.id, plan.catalog_version, Arc::downgrade(&plan.text)));
+                (totals, PendingPlan { plan, first_us: begun_us, last_us: begun_us })
+            });
+        used.last_us = begun_us;
         // Welford's sums: the deviation does not drown in the total.
         let before = ms - totals.mean_ms;
         totals.calls += 1;
@@ -99,11 +118,18 @@ impl StatementStatistics {
     }
 
     fn flush(&self, pending: &mut Pending) {
-        pending.totals.drain().for_each(|(key, totals)| self.merge(key, totals));
+        for ((key, _), (totals, PendingPlan { plan, first_us, last_us })) in pending.totals.drain() {
+            if let Some((id, catalog_version, text)) = plan {
+                let uses =
+                    Uses { first_us, last_us, calls: totals.calls, rows: totals.rows, total_ms: totals.total_ms };
+                self.plans.add((key.0, key.1, key.2), &totals.text, (id, catalog_version, text.upgrade()), uses);
+            }
+            self.merge(key, totals);
+        }
         pending.bytes = 0;
     }
 
-    fn flush_all(&self) {
+    pub(super) fn flush_all(&self) {
         self.pending.lock_each().for_each(|mut pending| self.flush(&mut pending));
     }
 
@@ -144,12 +170,14 @@ impl StatementStatistics {
     /// Forgets those of a role, of a database, and of one statement; 0 means all.
     pub(crate) fn reset(&self, [role, database, id]: [i64; 3]) {
         let is_meant = |wanted: i64, found: i64| wanted == 0 || wanted == found;
+        let is_meant = |key: (u32, u32, i64)| {
+            is_meant(role, key.0.into()) && is_meant(database, key.1.into()) && is_meant(id, key.2)
+        };
         self.flush_all();
         for shard in &self.shards {
-            shard.lock().retain(|key, _| {
-                !(is_meant(role, key.0.into()) && is_meant(database, key.1.into()) && is_meant(id, key.2))
-            });
+            shard.lock().retain(|key, _| !is_meant((key.0, key.1, key.2)));
         }
+        self.plans.reset(is_meant);
     }
 }
 
@@ -165,7 +193,7 @@ mod tests {
     fn statements_of_one_shape_are_one() {
         let statistics = StatementStatistics::default();
         for (text, ms) in [("SELECT 1 FROM t WHERE a = 'x'", 1.0), ("SELECT 2 FROM t WHERE a = 'y'", 3.0)] {
-            statistics.add(1, &Shaped::new(text), &call(10, ms, 2));
+            statistics.add(1, &Shaped::new(text), None, &call(10, ms, 2));
         }
         let all = statistics.all();
         let [one] = all.as_slice() else { panic!("{all:?}") };
@@ -182,12 +210,12 @@ mod tests {
     fn the_totals_of_sessions_are_merged() {
         let (statistics, shaped) = (StatementStatistics::default(), Shaped::new("SELECT"));
         for (process, ms) in [(1, 1.0), (1, 3.0), (2, 5.0), (2, 7.0)] {
-            statistics.add(process, &shaped, &call(1, ms, 1));
+            statistics.add(process, &shaped, None, &call(1, ms, 1));
         }
         let one = statistics.all().remove(0);
         assert_eq!((one.calls, one.rows, one.total_ms, one.least_ms, one.most_ms), (4, 4, 16.0, 1.0, 7.0));
         assert_eq!((one.mean_ms, one.squares), (4.0, 20.0));
-        statistics.add(3, &shaped, &call(1, 1.0, 1));
+        statistics.add(3, &shaped, None, &call(1, 1.0, 1));
         statistics.reset([0; 3]);
         assert!(statistics.all().is_empty());
     }
@@ -196,9 +224,9 @@ mod tests {
     fn those_that_run_most_stay() {
         let statistics = StatementStatistics::default();
         let often = Shaped::new("SELECT often");
-        (0..10).for_each(|_| _ = statistics.add(1, &often, &call(1, 1.0, 1)));
+        (0..10).for_each(|_| _ = statistics.add(1, &often, None, &call(1, 1.0, 1)));
         for number in 0..2 * SHARDS * MAX_STATEMENTS {
-            statistics.add(1, &Shaped::new(&format!("SELECT c{number}")), &call(1, 1.0, 1));
+            statistics.add(1, &Shaped::new(&format!("SELECT c{number}")), None, &call(1, 1.0, 1));
         }
         assert!(statistics.pending.lock(1).bytes <= MAX_PENDING_BYTES);
         let all = statistics.all();

@@ -8,11 +8,13 @@ use alluvium_settings::TrackedStatements;
 
 use super::advisor::samples::Execution;
 use super::statement_statistics::{Call, Shaped};
+use crate::statements::prepared::CachedPlan;
 use crate::{Prepared, Session, SessionContext};
 
 /// A client's statement that has ended, and is counted together with the commit that follows it.
 pub(crate) struct Uncommitted {
     prepared: Arc<Prepared>,
+    plan: Option<Arc<CachedPlan>>,
     call: Call,
     execution: Option<Execution>,
     /// The beginning of the commit, or of the wait for its durability.
@@ -26,21 +28,20 @@ impl Session {
         &mut self,
         portal: &str,
         prepared: Arc<Prepared>,
-        spent_us: i64,
-        rows: u64,
-        reads: PageReads,
+        plan: Option<Arc<CachedPlan>>,
+        call: Call,
     ) {
         let context = &self.context;
         if context.settings.lock().typed().tracked_statements == TrackedStatements::None {
             return;
         }
-        let call = Call { role: context.role(), database: context.database, is_nested: false, spent_us, rows, reads };
+        let call = Call { role: context.role(), database: context.database, ..call };
         let has_committed = self.commit_lsn.is_some();
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
             let execution = self.execution_of(portal);
-            self.uncommitted = Some(Uncommitted { prepared, call, execution, committing_since_us });
-        } else if context.server.statements.add(context.activity.process, prepared.shaped(), &call) {
+            self.uncommitted = Some(Uncommitted { prepared, plan, call, execution, committing_since_us });
+        } else if context.count(&prepared, plan.as_deref(), &call) {
             self.offer_sample(prepared.shaped(), self.execution_of(portal), &call);
         }
     }
@@ -66,11 +67,20 @@ impl Session {
     #[inline]
     pub(crate) fn count_without_commit(&mut self) {
         if self.uncommitted.is_some()
-            && let Some(Uncommitted { prepared, call, execution, .. }) = self.uncommitted.take()
-            && self.context.server.statements.add(self.context.activity.process, prepared.shaped(), &call)
+            && let Some(Uncommitted { prepared, plan, call, execution, .. }) = self.uncommitted.take()
+            && self.context.count(&prepared, plan.as_deref(), &call)
         {
             self.offer_sample(prepared.shaped(), execution, &call);
         }
+    }
+}
+
+impl SessionContext {
+    /// Returns whether the execution is one of the first, which the index advisor may sample.
+    #[inline]
+    fn count(&self, prepared: &Prepared, plan: Option<&CachedPlan>, call: &Call) -> bool {
+        let plan = plan.and_then(|plan| plan.recorded.get());
+        self.server.statements.add(self.activity.process, prepared.shaped(), plan, call)
     }
 }
 
@@ -115,7 +125,7 @@ impl NestedTiming {
 impl Drop for NestedTiming {
     fn drop(&mut self) {
         if !self.has_failed {
-            self.context.server.statements.add(self.context.activity.process, &self.shaped, &self.call);
+            self.context.server.statements.add(self.context.activity.process, &self.shaped, None, &self.call);
         }
     }
 }

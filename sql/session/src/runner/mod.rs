@@ -82,6 +82,10 @@ impl StatementRunner for SessionContext {
         self.catalog()
     }
 
+    fn statement_plans(&self) -> Vec<alluvium_catalog::PlanPeriod> {
+        self.server.statement_plans()
+    }
+
     fn run_after_statement(self: Arc<Self>, mut keys: DeletedKeys) -> Result<()> {
         let runner = Runner::of(self)?;
         let mut triggers = keys.take_triggers();

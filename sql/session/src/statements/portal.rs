@@ -20,6 +20,7 @@ use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use crate::context::EarlierEval;
 use crate::cursors::cursor::Fetching;
 use crate::cursors::rows::{CursorRows, Walk, Walked};
+use crate::monitoring::statement_statistics::Call;
 use crate::nested::Nested;
 use crate::runner::Source;
 use crate::{Format, Prepared, Session, SessionContext};
@@ -45,6 +46,8 @@ pub struct Portal {
     pub(crate) is_bulk: bool,
     /// The plan that it runs, if that was chosen before, its tables locked.
     pub(crate) plan: Option<Arc<CachedPlan>>,
+    /// The plan that it has started with, until the statement is counted.
+    started_plan: Option<Arc<CachedPlan>>,
     /// Where the named statement that it was bound from counts its plans.
     pub(crate) runs: Option<Arc<PlanRuns>>,
     /// The statement and the values of an EXECUTE.
@@ -382,7 +385,9 @@ impl Session {
             let space = tag.bytes().rposition(|byte| byte == b' ');
             let counted = space.and_then(|at| Some((&tag[..at], tag[at + 1..].parse::<u64>().ok()?)));
             if !prepared.unchecked {
-                self.count_statement(name, prepared, spent_us, counted.map_or(0, |(_, rows)| rows), reads);
+                let plan = self.portals.get_mut(name).and_then(|portal| portal.started_plan.take());
+                let rows = counted.map_or(0, |(_, rows)| rows);
+                self.count_statement(name, prepared, plan, Call { begun_us, spent_us, rows, reads, ..Call::default() });
             }
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
             if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {
@@ -488,6 +493,10 @@ impl Session {
             Some(plan) => plan,
             None => self.runner()?.locked_plan(prepared, &parameters)?,
         };
+        if plan.recorded.get().is_none() {
+            let sent = self.portals.get(name).expect("still there").prepared.shaped();
+            self.context.record_plan(sent, prepared, &plan);
+        }
         let execution = match self.restart.execution.take() {
             Some((execution, _)) => execution,
             None => self.open_portal(name, &plan, parameters)?,
@@ -501,7 +510,11 @@ impl Session {
             self.set_started(name, state).is_bulk = plan.bulk;
             if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
         });
-        let (Err(error), Some(portal)) = (&fetched, self.portals.get_mut(name)) else { return fetched };
+        let Some(portal) = self.portals.get_mut(name) else { return fetched };
+        let Err(error) = &fetched else {
+            portal.started_plan = Some(plan);
+            return fetched;
+        };
         if error.is_suspended() {
             if let State::Running(running) = std::mem::replace(&mut portal.state, State::New)
                 && let (Source::Execution(execution), _) = running.into_parts()
@@ -721,6 +734,7 @@ impl Portal {
             is_long: false,
             is_bulk: false,
             plan: None,
+            started_plan: None,
             runs: None,
             executed: None,
             earlier_eval: None,

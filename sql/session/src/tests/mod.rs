@@ -8,6 +8,7 @@ mod index_advisor;
 mod load_memory;
 mod lookup_batches;
 mod notifications;
+mod plan_history;
 mod plan_variants;
 mod planning_effort;
 mod statement_statistics;

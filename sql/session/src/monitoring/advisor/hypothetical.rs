@@ -207,7 +207,14 @@ impl Runner {
 
     fn list_hypothetical(&self, catalog: &Catalog, eval: &EvalContext) -> Result<Vec<Row>> {
         let indexes = self.context.hypothetical.lock().indexes.clone();
-        let context = SystemContext { catalog, store: &*self.context.server.store, eval, wanted: None };
+        let context = SystemContext {
+            catalog,
+            store: &*self.context.server.store,
+            statement: None,
+            eval,
+            wanted: None,
+            statement_plans: &Vec::new,
+        };
         let row = |found: TableIndex| {
             let described = describe_index(&context, &found, DESCRIBED)?.into_iter().map(|value| match value {
                 Datum::Int2(keys) => Datum::Int4(keys.into()),

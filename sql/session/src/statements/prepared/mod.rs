@@ -26,6 +26,7 @@ use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
 use super::table_sizes;
 use crate::cursors::current_of::{current_of, with_filter};
+use crate::monitoring::plan_history::RecordedPlan;
 use crate::monitoring::statement_statistics::Shaped;
 use crate::utility::catalog_update::catalog_update;
 use crate::{Session, SessionContext};
@@ -91,6 +92,8 @@ pub(crate) struct CachedPlan {
     uses: AtomicU32,
     /// Its estimated memory, without that of its variants.
     bytes: usize,
+    /// Set when a client first runs it.
+    pub recorded: OnceLock<RecordedPlan>,
 }
 
 impl CachedPlan {
@@ -117,6 +120,7 @@ impl CachedPlan {
             sizes: Vec::new(),
             uses: AtomicU32::new(1),
             bytes: 0,
+            recorded: OnceLock::new(),
         })
     }
 

@@ -1,17 +1,14 @@
 //! Tables, their sizes and their use over HTTP.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::node::unavailable;
-use super::parameters::Parameters;
-use super::{Answer, Console, Question, Shared, SqlRequest, sql_client, time_text};
 use crate::admin::{ErrorBody, Failures, Scope, json};
+use crate::console::parameters::Parameters;
+use crate::console::{Answer, Console, Question, Shared, invalid, time_text};
 
 /// The relations of one question about scans.
 const MAX_ASKED_RELATIONS: usize = 4000;
@@ -40,6 +37,44 @@ pub struct Table {
     pub scanned_rows: u64,
     /// The indexes, the primary key first.
     pub indexes: Vec<TableIndex>,
+    /// The columns, if this table alone was asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<TableColumn>,
+}
+
+/// A column of a table.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TableColumn {
+    /// The column name.
+    pub name: String,
+    /// The type, with its modifier.
+    pub data_type: String,
+    /// Whether it is NOT NULL.
+    pub not_null: bool,
+}
+
+/// The tables that are asked for.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum TableFilter {
+    #[default]
+    All,
+    /// Those whose `schema.name` contains this text, in either case.
+    Search(String),
+    /// One table, with its columns and keys.
+    One { schema: String, name: String },
+}
+
+impl TableFilter {
+    /// Whether a table is one of them.
+    pub fn admits(&self, schema: &str, name: &str) -> bool {
+        match self {
+            TableFilter::All => true,
+            TableFilter::Search(text) => format!("{schema}.{name}").to_lowercase().contains(&text.to_lowercase()),
+            TableFilter::One { schema: wanted_schema, name: wanted } => wanted_schema == schema && wanted == name,
+        }
+    }
 }
 
 /// An index of a table.
@@ -50,6 +85,9 @@ pub struct TableIndex {
     pub oid: u32,
     /// The index name.
     pub name: String,
+    /// Its method and keys without literals, if its table alone was asked for.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub keys: String,
     /// The estimated size; 0 for the primary key.
     pub bytes: u64,
     /// Whether it is unique or enforces an exclusion constraint, and so is needed even without scans.
@@ -75,9 +113,9 @@ pub struct Tables {
     pub databases: Vec<String>,
     /// The 2,000 largest tables, the largest first.
     pub tables: Vec<Table>,
-    /// The number of all tables.
+    /// The number of all tables that were asked for.
     pub table_count: u64,
-    /// The size of all tables with their indexes.
+    /// Their size with their indexes.
     pub total_bytes: u64,
     /// The number of computes whose scans are summed.
     pub counted_computes: u64,
@@ -124,49 +162,32 @@ impl Console {
         }
         Ok(Tables { counted_since: since_us.map(time_text).unwrap_or_default(), ..tables })
     }
-
-    /// The answer of the first compute that serves the branch.
-    async fn tables(&self, question: &Question) -> Result<Option<Tables>, ErrorBody> {
-        let mut failure = None;
-        for process in self.processes().await? {
-            match self.ask::<Option<Tables>>(&process, question).await {
-                Ok(Some(tables)) => return Ok(Some(tables)),
-                Ok(None) => {}
-                Err(error) => failure = failure.or(Some(error)),
-            }
-        }
-        failure.map_or(Ok(None), Err)
-    }
-
-    /// Resumes the suspended instance that serves a branch, by a connection that ends when it is asked for a password.
-    async fn wake(&self, branch: &str) -> Result<(), ErrorBody> {
-        let target = self.sql_target(branch, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), false).await?;
-        sql_client::run(&*self.backend, &target, &SqlRequest { user: "postgres".to_owned(), ..SqlRequest::default() })
-            .await;
-        Ok(())
-    }
 }
 
 /// Lists the tables of a database with their sizes, indexes and scans. Starts the branch's compute if it is not running.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/tables",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("database" = Option<String>, Query, description = "The database; by default postgres")),
+        ("database" = Option<String>, Query, description = "The database; by default postgres"),
+        ("search" = Option<String>, Query, description = "Only tables whose `schema.name` contains this text, in either case"),
+        ("schema" = Option<String>, Query, description = "With `table`: only that table, with its columns and the keys of its indexes"),
+        ("table" = Option<String>, Query, description = "The name of that table")),
     responses((status = 200, body = Tables), Failures))]
-pub(super) async fn list_tables(
+pub(in crate::console) async fn list_tables(
     State(console): Shared,
     Path(path): Path<(String, String)>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Answer {
     let branch = console.branch(&headers, Scope::Read, &path).await?;
-    let database =
-        Parameters::parse(query.as_deref(), &["database"])?.text("database").unwrap_or("postgres").to_owned();
-    let question = Question::Tables { branch: branch.clone(), database: database.clone() };
-    let mut tables = console.tables(&question).await?;
-    if tables.is_none() {
-        console.wake(&branch).await?;
-        tables = console.tables(&question).await?;
-    }
-    let tables = tables.ok_or_else(|| unavailable(format!("no compute serves branch {branch} now")))?;
+    let parameters = Parameters::parse(query.as_deref(), &["database", "search", "schema", "table"])?;
+    let text = |name: &str| parameters.text(name).map(str::to_owned);
+    let database = text("database").unwrap_or_else(|| "postgres".to_owned());
+    let filter = match (text("search"), text("schema"), text("table")) {
+        (search, None, None) => search.map_or(TableFilter::All, TableFilter::Search),
+        (None, Some(schema), Some(name)) => TableFilter::One { schema, name },
+        _ => return Err(invalid("give either search, or schema and table")),
+    };
+    let question = Question::Tables { branch: branch.clone(), database: database.clone(), filter };
+    let tables = console.ask_branch(&branch, &question).await?;
     Ok(json(&console.with_scans(tables, &branch, &database).await?))
 }

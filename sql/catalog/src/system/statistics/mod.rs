@@ -3,6 +3,8 @@
 //! The counters are those of [`alluvium_base::usage`]. The pages of long values and of sequences are not counted for each relation,
 //! so those columns are NULL.
 
+pub(super) mod plans;
+
 use alluvium_base::error::Result;
 use alluvium_base::usage::{Counter, Counters};
 use alluvium_storage::page::PAGE_SIZE_BYTES;

@@ -1,4 +1,6 @@
-//! Query insights: the load of a branch by statement and wait event, and its reads by cache tier.
+//! Query insights: the load of a branch by statement, wait event, role and client, and its reads by cache tier.
+
+pub(super) mod plans;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,9 +10,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::parameters::Parameters;
-use super::{Answer, INTERVAL_SECONDS, Interval, Shared};
+use super::{Answer, Dimension, INTERVAL_SECONDS, Interval, Shared};
 use crate::admin::{Failures, Scope, json};
 
+/// Roles, applications or addresses in an answer.
+const MAX_SHARES: usize = 20;
 /// Statements in an answer.
 const MAX_STATEMENTS: usize = 50;
 /// The tiers of [`Interval::page_reads`].
@@ -34,6 +38,19 @@ pub(super) struct StatementInsight {
     rows: u64,
     /// The total time of these executions.
     total_ms: f64,
+}
+
+/// The share of one role, application or client address in the load.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct LoadShare {
+    /// Its name, which is empty for sessions without one. Absent for the sum of all others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) name: Option<String>,
+    /// Time that its sessions spent in statements.
+    load_seconds: f64,
+    /// That time by wait event.
+    waits: BTreeMap<String, f64>,
 }
 
 /// The page reads that one cache tier served.
@@ -61,6 +78,12 @@ pub(super) struct Insights {
     waits: BTreeMap<String, f64>,
     /// The 50 statements with the highest load.
     pub(super) statements: Vec<StatementInsight>,
+    /// The 20 roles with the highest load, by the role that has logged in.
+    roles: Vec<LoadShare>,
+    /// The same by `application_name`.
+    applications: Vec<LoadShare>,
+    /// The same by client address, without the port.
+    addresses: Vec<LoadShare>,
     /// Reads of pages, from the fastest tier to the slowest.
     cache_tiers: Vec<CacheTier>,
     /// Distinct pages that were used in the last five minutes, on the compute that used the most.
@@ -82,6 +105,30 @@ pub(super) fn page_reads(intervals: &[&Interval]) -> [u64; 4] {
 /// The number of distinct times of intervals that are in order.
 pub(super) fn ticks(intervals: &[&Interval]) -> u64 {
     intervals.chunk_by(|one, other| one.time == other.time).count() as u64
+}
+
+/// The largest shares in descending order, and then the sum of the rest.
+pub(super) fn shares(intervals: &[&Interval], dimension: Dimension) -> Vec<LoadShare> {
+    let all = || intervals.iter().flat_map(|interval| &interval.shares).filter(|share| share.dimension == dimension);
+    let mut totals = HashMap::<&str, f64>::new();
+    for share in all() {
+        if let Some(name) = &share.name {
+            *totals.entry(name).or_default() += share.seconds;
+        }
+    }
+    let mut ranked: Vec<_> = totals.into_iter().collect();
+    ranked.sort_by(|one, other| other.1.total_cmp(&one.1).then(one.0.cmp(other.0)));
+    ranked.truncate(MAX_SHARES);
+    let names = ranked.iter().map(|(name, _)| Some((*name).to_owned())).chain([None]);
+    let mut shares: Vec<_> = names.map(|name| LoadShare { name, ..LoadShare::default() }).collect();
+    for share in all() {
+        let rank = ranked.iter().position(|(name, _)| share.name.as_deref() == Some(*name));
+        let sum = &mut shares[rank.unwrap_or(ranked.len())];
+        sum.load_seconds += share.seconds;
+        *sum.waits.entry(share.wait.to_string()).or_default() += share.seconds;
+    }
+    shares.retain(|share| !share.waits.is_empty());
+    shares
 }
 
 pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
@@ -130,13 +177,16 @@ pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
         load_seconds: waits.values().fold(0.0, |sum, seconds| sum + seconds),
         waits: owned(waits),
         statements: statements.collect(),
+        roles: shares(intervals, Dimension::Role),
+        applications: shares(intervals, Dimension::Application),
+        addresses: shares(intervals, Dimension::Address),
         cache_tiers: cache_tiers.collect(),
         working_set_bytes: largest.map_or(0, |interval| interval.working_set_bytes),
         cache_bytes: largest.map_or(0, |interval| interval.cache_bytes),
     }
 }
 
-/// Returns the load of a branch by statement and wait event, its hit rates by cache tier, and its working set.
+/// Returns the load of a branch by statement, wait event, role and client, its hit rates by cache tier, and its working set.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/insights",
     params(("cluster" = String, Path), ("branch" = String, Path),
         ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
@@ -154,4 +204,26 @@ pub(super) async fn get_insights(
     console.copy_history().await;
     let history = console.history.lock();
     Ok(json(&summarize(&history.of_branch(&branch, parameters.text("node"), since))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::console::Share;
+
+    #[test]
+    fn the_smaller_shares_are_summed_up() {
+        let share = |dimension, name: Option<u32>, seconds: u32| Share {
+            dimension,
+            name: name.map(|name| name.to_string().into()),
+            wait: "CPU".into(),
+            seconds: seconds.into(),
+        };
+        let named = (1..=23).map(|number| share(Dimension::Role, Some(number), number));
+        let others = [share(Dimension::Role, None, 100), share(Dimension::Address, Some(23), 7)];
+        let interval = Interval { shares: named.chain(others).collect(), ..Interval::default() };
+        let found = shares(&[&interval, &interval], Dimension::Role);
+        let row = |at: usize| (found[at].name.as_deref(), found[at].load_seconds);
+        assert_eq!((found.len(), row(0), row(MAX_SHARES)), (MAX_SHARES + 1, (Some("23"), 46.0), (None, 212.0)));
+    }
 }

@@ -1,0 +1,35 @@
+//! The objects of a branch: tables, roles and databases, and the difference between two schemas.
+//!
+//! A token alone reads names. Changes, and definitions with their literals, need the login of a database role.
+
+pub(super) mod diff;
+pub(super) mod roles;
+pub(super) mod tables;
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::{SqlRequest, invalid};
+use crate::admin::ErrorBody;
+
+/// The database role that a request acts as.
+#[derive(Clone, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Login {
+    /// The role.
+    user: String,
+    /// The role's password. It is optional only in `alluvium dev` without tokens.
+    password: Option<String>,
+    /// The database to connect to; postgres by default.
+    database: Option<String>,
+}
+
+impl Login {
+    fn with_sql(self, sql: String) -> Result<SqlRequest, ErrorBody> {
+        let Login { user, password, database } = self;
+        if user.is_empty() {
+            return Err(invalid("user is empty"));
+        }
+        Ok(SqlRequest { user, password, database, sql, explain: None })
+    }
+}

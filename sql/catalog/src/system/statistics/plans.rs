@@ -1,0 +1,65 @@
+//! `alluvium_statement_plans`: the plans that statements have run with.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+
+use crate::system::SystemContext;
+use crate::system::rows::{Rows, row, system_views};
+use crate::{Oid, READ_ALL_STATS_OID};
+
+system_views! { "pg_catalog"
+    12970 alluvium_statement_plans = alluvium_statement_plans {
+        userid: OID, dbid: OID, queryid: INT8, query: TEXT, planid: INT8, previous_planid: INT8, plan: TEXT,
+        first_used: TIMESTAMPTZ, last_used: TIMESTAMPTZ, calls: INT8, rows: INT8, total_exec_time: FLOAT8,
+        mean_exec_time: FLOAT8
+    }
+}
+
+/// A time in which a statement has run with one plan.
+#[derive(Clone, Debug)]
+pub struct PlanPeriod {
+    /// The role that has run it.
+    pub role: Oid,
+    /// The database.
+    pub database: Oid,
+    /// `pg_stat_statements.queryid`.
+    pub statement_id: i64,
+    /// The statement without literals.
+    pub statement: Arc<str>,
+    /// The fingerprint of the plan.
+    pub plan_id: i64,
+    /// The plan before it; `None` for the statement's first.
+    pub previous_plan_id: Option<i64>,
+    /// The text of EXPLAIN, without constants.
+    pub plan: Arc<String>,
+    /// The start of the first execution, microseconds since 2000-01-01 UTC.
+    pub first_used_us: i64,
+    /// The same of the last one.
+    pub last_used_us: i64,
+    /// Executions that have completed.
+    pub calls: i64,
+    /// The rows that they have returned or changed.
+    pub rows: i64,
+    /// Their time.
+    pub total_ms: f64,
+}
+
+/// Texts and identifiers are visible as in `pg_stat_statements`.
+fn alluvium_statement_plans(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let reader = context.information().current_role();
+    let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
+    for period in (context.statement_plans)() {
+        let visible = sees_all || context.catalog.acts_as(reader, period.role);
+        let query = if visible { &*period.statement } else { "<insufficient privilege>" };
+        row!(rows,
+            userid: period.role, dbid: period.database, queryid: visible.then_some(period.statement_id), query: query,
+            planid: visible.then_some(period.plan_id), previous_planid: period.previous_plan_id.filter(|_| visible),
+            plan: visible.then_some(&*period.plan), first_used: Datum::Timestamptz(period.first_used_us),
+            last_used: Datum::Timestamptz(period.last_used_us), calls: period.calls, rows: period.rows,
+            total_exec_time: period.total_ms,
+            mean_exec_time: (period.calls > 0).then(|| period.total_ms / period.calls as f64));
+    }
+    Ok(())
+}

@@ -1,0 +1,293 @@
+//! The plans that clients' statements have run with: the source of `alluvium_statement_plans`.
+//!
+//! A plan is entered at its first execution, so a statement that never ends shows its plan too. Its text is made only if the
+//! history lacks it, and has no constants. Executions are counted with the pending totals of `statement_statistics`.
+//!
+//! A *period* is one row. A statement that returns to an earlier plan begins a new period only if the catalog has changed in
+//! between: plans that alternate with the values of parameters keep one period each.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use alluvium_catalog::PlanPeriod;
+use alluvium_settings::TrackedStatements;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use super::statement_statistics::Shaped;
+use crate::statements::prepared::CachedPlan;
+use crate::{Prepared, Server, SessionContext};
+
+/// Parts with locks of their own.
+const SHARDS: usize = 16;
+/// The capacity of a shard. Beyond it half goes: first statements with one plan, and of those the least recently used.
+const MAX_STATEMENTS: usize = 320;
+const MAX_BYTES: usize = 512 << 10;
+/// Periods of one statement. Beyond it the least recently used one goes.
+const MAX_PERIODS: usize = 8;
+/// The length at which the text of a plan is cut.
+const MAX_TEXT_BYTES: usize = 8 << 10;
+const TOO_LARGE: &str = "<plan too large>";
+
+/// Role and database by OID, and the statement.
+pub(super) type Key = (u32, u32, i64);
+
+/// A plan as the history knows it.
+#[derive(Clone)]
+pub(crate) struct RecordedPlan {
+    pub(super) id: i64,
+    /// The version of the catalog at its first execution.
+    pub(super) catalog_version: u64,
+    /// A `String`, so that a weak reference does not keep the bytes.
+    pub(super) text: Arc<String>,
+}
+
+/// Executions of one plan. Times are microseconds since 2000-01-01 UTC.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Uses {
+    pub first_us: i64,
+    pub last_us: i64,
+    pub calls: i64,
+    pub rows: i64,
+    pub total_ms: f64,
+}
+
+struct Period {
+    /// With the catalog version of the period's beginning.
+    plan: RecordedPlan,
+    /// The newest catalog version with which the plan has been chosen.
+    last_version: u64,
+    /// The plan that the statement had used last when this one began.
+    previous: Option<i64>,
+    uses: Uses,
+}
+
+struct StatementPlans {
+    text: Arc<str>,
+    /// The oldest first.
+    periods: Vec<Period>,
+}
+
+impl StatementPlans {
+    fn bytes(&self) -> usize {
+        let periods = self.periods.iter().map(|period| size_of::<Period>() + period.plan.text.len());
+        size_of::<(Key, Self)>() + self.text.len() + periods.sum::<usize>()
+    }
+
+    /// The position of the period that executions of a plan belong to.
+    fn period_of(&self, id: i64, version: u64) -> Option<usize> {
+        let of_plan = || self.periods.iter().enumerate().filter(|(_, period)| period.plan.id == id);
+        let begun = of_plan().rfind(|(_, period)| period.plan.catalog_version <= version);
+        let (at, period) = begun.or_else(|| of_plan().next())?;
+        let replaces = |other: &Period| {
+            other.plan.id != id && (period.last_version + 1..=version).contains(&other.plan.catalog_version)
+        };
+        (!self.periods.iter().any(replaces)).then_some(at)
+    }
+
+    /// `text` is `None` if the plan is in use no more. Its executions then count only in a period that exists.
+    fn add(&mut self, id: i64, catalog_version: u64, text: Option<Arc<String>>, more: Uses) {
+        if let Some(at) = self.period_of(id, catalog_version) {
+            let Period { last_version, uses, .. } = &mut self.periods[at];
+            *last_version = catalog_version.max(*last_version);
+            uses.last_us = uses.last_us.max(more.last_us);
+            uses.calls += more.calls;
+            uses.rows = uses.rows.saturating_add(more.rows);
+            uses.total_ms += more.total_ms;
+        } else if let Some(text) = text {
+            let previous = self.periods.iter().max_by_key(|period| period.uses.last_us).map(|period| period.plan.id);
+            // Uncounted executions can make the plan's own earlier period look like the last one.
+            let other = || self.periods.iter().rev().map(|period| period.plan.id).find(|other| *other != id);
+            let previous = previous.filter(|previous| *previous != id).or_else(other);
+            if self.periods.len() == MAX_PERIODS {
+                let oldest = (0..MAX_PERIODS).min_by_key(|at| self.periods[*at].uses.last_us);
+                self.periods.remove(oldest.expect("there are periods"));
+            }
+            let plan = RecordedPlan { id, catalog_version, text };
+            self.periods.push(Period { plan, last_version: catalog_version, previous, uses: more });
+        }
+    }
+}
+
+#[derive(Default)]
+struct Shard {
+    statements: HashMap<Key, StatementPlans>,
+    bytes: usize,
+}
+
+impl Shard {
+    fn trim(&mut self) {
+        let worth = |plans: &StatementPlans| {
+            (plans.periods.len() > 1, plans.periods.iter().map(|period| period.uses.last_us).max())
+        };
+        let mut all: Vec<_> = self.statements.drain().collect();
+        all.sort_by_cached_key(|(_, plans)| Reverse(worth(plans)));
+        self.bytes = 0;
+        for (key, plans) in all {
+            if self.statements.len() < MAX_STATEMENTS / 2 && self.bytes + plans.bytes() <= MAX_BYTES / 2 {
+                self.bytes += plans.bytes();
+                self.statements.insert(key, plans);
+            }
+        }
+    }
+}
+
+/// The plans of the server's statements since its start, or since they were last reset.
+#[derive(Default)]
+pub(crate) struct PlanHistory {
+    shards: [Mutex<Shard>; SHARDS],
+}
+
+impl PlanHistory {
+    fn shard(&self, key: Key) -> &Mutex<Shard> {
+        &self.shards[key.2 as usize % SHARDS]
+    }
+
+    fn text_of(&self, key: Key, id: i64) -> Option<Arc<String>> {
+        let shard = self.shard(key).lock();
+        let period = shard.statements.get(&key)?.periods.iter().find(|period| period.plan.id == id)?;
+        Some(period.plan.text.clone())
+    }
+
+    /// Adds executions of a plan, which is given by the fields of its [`RecordedPlan`].
+    pub(super) fn add(
+        &self,
+        key: Key,
+        statement: &Arc<str>,
+        (id, catalog_version, text): (i64, u64, Option<Arc<String>>),
+        uses: Uses,
+    ) {
+        let mut shard = self.shard(key).lock();
+        let Shard { statements, bytes } = &mut *shard;
+        if text.is_none() && !statements.contains_key(&key) {
+            return;
+        }
+        let plans = statements.entry(key).or_insert_with(|| {
+            let plans = StatementPlans { text: statement.clone(), periods: Vec::new() };
+            *bytes += plans.bytes();
+            plans
+        });
+        *bytes -= plans.bytes();
+        plans.add(id, catalog_version, text, uses);
+        *bytes += plans.bytes();
+        if statements.len() > MAX_STATEMENTS || *bytes > MAX_BYTES {
+            shard.trim();
+        }
+    }
+
+    /// Forgets the statements for which `is_meant` holds.
+    pub(super) fn reset(&self, is_meant: impl Fn(Key) -> bool) {
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            shard.statements.retain(|key, _| !is_meant(*key));
+            shard.bytes = shard.statements.values().map(StatementPlans::bytes).sum();
+        }
+    }
+
+    /// All periods. Those of a statement are adjacent, the oldest first.
+    pub(super) fn all(&self) -> Vec<PlanPeriod> {
+        let mut all = Vec::new();
+        for shard in &self.shards {
+            for (&(role, database, statement_id), plans) in &shard.lock().statements {
+                all.extend(plans.periods.iter().map(|Period { plan, previous, uses, .. }| PlanPeriod {
+                    role,
+                    database,
+                    statement_id,
+                    statement: plans.text.clone(),
+                    plan_id: plan.id,
+                    previous_plan_id: *previous,
+                    plan: plan.text.clone(),
+                    first_used_us: uses.first_us,
+                    last_used_us: uses.last_us,
+                    calls: uses.calls,
+                    rows: uses.rows,
+                    total_ms: uses.total_ms,
+                }));
+            }
+        }
+        all
+    }
+}
+
+impl SessionContext {
+    /// Enters a plan of `planned` before its first execution. `sent` is the client's statement: the same, or an EXECUTE of it.
+    #[cold]
+    pub(crate) fn record_plan(self: &Arc<Self>, sent: &Shaped, planned: &Prepared, plan: &CachedPlan) {
+        if planned.unchecked || self.settings.lock().typed().tracked_statements == TrackedStatements::None {
+            return;
+        }
+        let (history, tree) = (&self.server.statements.plans, &*plan.planned.plan);
+        let key = (self.role(), self.database, sent.id);
+        let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
+        let text = history.text_of(key, id).unwrap_or_else(|| {
+            let text = alluvium_planner::outline(tree, &self.eval_context());
+            Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))
+        });
+        let (catalog_version, now_us) = (self.server.store.catalog_version(), (self.server.clock)());
+        let uses = Uses { first_us: now_us, last_us: now_us, ..Uses::default() };
+        history.add(key, &sent.text, (id, catalog_version, Some(text.clone())), uses);
+        plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });
+    }
+}
+
+fn clipped(mut text: String) -> String {
+    if text.len() > MAX_TEXT_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES - "…".len()));
+        text.push('…');
+    }
+    text.shrink_to_fit();
+    text
+}
+
+impl Server {
+    /// The plans of clients' statements, without constants. Those of a statement are adjacent, the oldest first.
+    pub fn statement_plans(&self) -> Vec<PlanPeriod> {
+        self.statements.flush_all();
+        self.statements.plans.all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(history: &PlanHistory, statement: i64, plan: i64, version: u64, time_us: i64, text_bytes: usize) {
+        let uses = Uses { first_us: time_us, last_us: time_us, calls: 1, ..Uses::default() };
+        history.add((1, 1, statement), &"SELECT".into(), (plan, version, Some("x".repeat(text_bytes).into())), uses);
+    }
+
+    /// The plan, the previous plan and the calls of each period, after executions of these plans at these catalog versions.
+    fn periods(executions: &[(i64, u64)]) -> Vec<(i64, Option<i64>, i64)> {
+        let history = PlanHistory::default();
+        (0..).zip(executions).for_each(|(time_us, (plan, version))| run(&history, 0, *plan, *version, time_us, 1));
+        history.all().iter().map(|period| (period.plan_id, period.previous_plan_id, period.calls)).collect()
+    }
+
+    #[test]
+    fn a_return_to_a_plan_is_a_change_only_after_a_change_of_the_catalog() {
+        assert_eq!(periods(&[(7, 1), (7, 2)]), [(7, None, 2)]);
+        assert_eq!(periods(&[(7, 1), (8, 1), (7, 1), (8, 2), (7, 2)]), [(7, None, 3), (8, Some(7), 2)]);
+        // The last execution is counted late.
+        assert_eq!(periods(&[(7, 1), (8, 2), (7, 3), (7, 1)]), [(7, None, 2), (8, Some(7), 1), (7, Some(8), 1)]);
+    }
+
+    #[test]
+    fn the_history_is_bounded_and_keeps_changes() {
+        let alternating: Vec<_> = (1..100).flat_map(|plan| [(0, 1), (plan, 1)]).collect();
+        let kept = periods(&alternating);
+        assert_eq!((kept.len(), kept[0]), (MAX_PERIODS, (0, None, 99)));
+
+        for (text_bytes, most) in [(1, MAX_STATEMENTS + 1), (MAX_TEXT_BYTES, MAX_BYTES / MAX_TEXT_BYTES + 2)] {
+            let history = PlanHistory::default();
+            [1, 2].into_iter().for_each(|plan| run(&history, 0, plan, 1, 0, 1));
+            for number in 1..3 * MAX_STATEMENTS as i64 {
+                run(&history, number * SHARDS as i64, 1, 1, number, text_bytes);
+                assert!(history.shards[0].lock().bytes <= MAX_BYTES);
+            }
+            let all = history.all();
+            assert!((most / 3..=most).contains(&all.len()), "{} of {most}", all.len());
+            assert_eq!(all.iter().filter(|period| period.statement_id == 0).count(), 2);
+        }
+        assert!(clipped("é".repeat(MAX_TEXT_BYTES)).len() <= MAX_TEXT_BYTES);
+    }
+}
