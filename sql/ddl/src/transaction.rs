@@ -469,15 +469,21 @@ impl<'a> DdlTransaction<'a> {
         existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
-            if let Some(custom) = self.catalog.custom_type(found.custom)
-                && !self.catalog.may_use_type(self.context.role, custom)
-            {
-                return Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)));
-            }
+            self.require_type_usage(found)?;
             found.defining_object().map_or(Ok(()), |object| self.lock(object, TableLockMode::AccessShare))?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)
         })
+    }
+
+    /// 42501 unless the role may use a type in the definition of an object.
+    pub fn require_type_usage(&self, data_type: DataType) -> Result<()> {
+        match self.catalog.custom_type(data_type.custom) {
+            Some(custom) if !self.catalog.may_use_type(self.context.role, custom) => {
+                Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The type of a name, if users have made it.

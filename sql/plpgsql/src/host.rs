@@ -42,6 +42,8 @@ pub trait Host {
     fn search_path(&self) -> Vec<String>;
     /// The value of a setting that the server defines.
     fn setting(&self, name: &str) -> String;
+    /// A text of dynamic SQL as the parser must get it, by the setting `standard_conforming_strings`.
+    fn conforming<'t>(&self, text: &'t str) -> std::borrow::Cow<'t, str>;
     /// A number that changes with the session's settings.
     fn settings_version(&self) -> u64;
     /// Follows changes of the transaction, the settings and the catalog. Returns a number that starts at 0 and changes with them.

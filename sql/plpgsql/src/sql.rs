@@ -81,7 +81,11 @@ impl Interpreter<'_> {
         let text: Arc<str> = self.text(written.text)?.ok_or_else(null)?.into();
         let using = written.using.iter().map(|value| self.evaluate(*value)).collect::<Result<_>>()?;
         let origin = Origin::Dynamic(text.clone());
-        Ok(Dynamic { statements: self.guard(&origin, |_| alluvium_syntax::parse(&text))?, using, origin })
+        Ok(Dynamic {
+            statements: self.guard(&origin, |host| alluvium_syntax::parse(&host.conforming(&text)))?,
+            using,
+            origin,
+        })
     }
 
     /// The one statement that gives the rows of a loop, a cursor or RETURN QUERY, with its parameters.

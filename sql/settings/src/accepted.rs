@@ -31,7 +31,6 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("enable_parallel_hash", Kind::Bool, "on"),
     accepted("enable_partitionwise_aggregate", Kind::Bool, "off"),
     accepted("enable_partitionwise_join", Kind::Bool, "off"),
-    accepted("escape_string_warning", Kind::Bool, "on"),
     accepted("force_parallel_mode", Kind::Enum(&["off", "on", "regress"]), "off"),
     accepted("from_collapse_limit", integer(1, 2_147_483_647, Unit::None), "8"),
     accepted("geqo", Kind::Bool, "on"),

@@ -171,6 +171,7 @@ const OWN: &[Definition] = &[
     ),
     user("enable_sort", Kind::Bool, "on", "Whether plans may sort where an index gives the order."),
     user("enable_tidscan", Kind::Bool, "on", "Whether plans may find rows by `ctid`."),
+    user("escape_string_warning", Kind::Bool, "on", "Whether a backslash that escapes in '…' gives a warning."),
     superuser(user("event_triggers", Kind::Bool, "on", "Whether event triggers fire.")),
     user(
         "extra_float_digits",
@@ -257,6 +258,12 @@ const OWN: &[Definition] = &[
     reported(internal("server_version", SERVER_VERSION, "The PostgreSQL version that the server is compatible with.")),
     internal("server_version_num", "150008", "The server version as an integer."),
     reported(user("session_authorization", Kind::Text, "", "The session user.")),
+    reported(user(
+        "standard_conforming_strings",
+        Kind::Bool,
+        "on",
+        "When off, a backslash escapes in '…' as in E'…', except in the stored bodies of routines.",
+    )),
     timeout("statement_timeout", "Maximum duration of a statement (57014). 0 disables the timeout."),
     user(
         "tcp_keepalives_count",

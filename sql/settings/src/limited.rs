@@ -1,6 +1,6 @@
 //! Settings of PostgreSQL of which only some values are implemented. The other valid values are refused with 0A000.
 
-use super::setting::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, reported, superuser};
+use super::setting::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, superuser};
 
 /// The first of `supported` is the default.
 const fn limited(
@@ -65,7 +65,6 @@ pub const LIMITED: &[Definition] = &[
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),
-    reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are treated literally.")),
     limited(
         "synchronous_commit",
         Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]),

@@ -57,11 +57,18 @@ pub(crate) struct Lexer<'s> {
     at: usize,
     /// End of a run of signs that were split from an operator. Each is a token, so the run is not scanned again.
     signs_end: usize,
+    /// The rules of a string without a prefix.
+    plain: Quoting,
 }
 
 impl<'s> Lexer<'s> {
     pub fn new(source: &'s str, at: usize) -> Self {
-        Self { source, start: at, at, signs_end: 0 }
+        Self { source, start: at, at, signs_end: 0, plain: Quoting::Standard }
+    }
+
+    /// This lexer with the rules of `standard_conforming_strings = off`.
+    pub fn nonconforming(self) -> Self {
+        Self { plain: Quoting::Backslash, ..self }
     }
 
     /// The next token, without the lookup of keywords: they are [`Tk::Word`] too.
@@ -96,7 +103,7 @@ impl<'s> Lexer<'s> {
             return Ok(Tk::End);
         }
         match (self.byte(0), self.byte(1)) {
-            (b'\'', _) => self.string(0, Quoting::Standard, "unterminated quoted string"),
+            (b'\'', _) => self.string(0, self.plain, "unterminated quoted string"),
             (b'e' | b'E', b'\'') => self.string(1, Quoting::Backslash, "unterminated quoted string"),
             (b'b' | b'B', b'\'') => self.string(1, Quoting::Bits, "unterminated bit string literal"),
             (b'x' | b'X', b'\'') => self.string(1, Quoting::Bits, "unterminated hexadecimal string literal"),
@@ -374,7 +381,7 @@ fn begins_word(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || byte == b'_' || !byte.is_ascii()
 }
 
-fn continues_word(byte: u8) -> bool {
+pub(crate) fn continues_word(byte: u8) -> bool {
     begins_word(byte) || byte.is_ascii_digit() || byte == b'$'
 }
 

@@ -16,6 +16,7 @@ pub mod ast;
 mod grammar;
 mod keyword;
 mod lexer;
+mod nonconforming;
 mod parser;
 mod precedence;
 mod print;
@@ -29,6 +30,7 @@ mod visit;
 
 pub use grammar::{parse, parse_dml, parse_expression, parse_plpgsql, parse_query};
 pub use keyword::{Category, Kw};
+pub use nonconforming::with_escape_strings;
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};
 pub use redact::{without_literals, without_passwords};

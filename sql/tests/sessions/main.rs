@@ -54,7 +54,7 @@ impl RowSink for Lines {
 }
 
 fn run(session: &mut Session, statement: &str, lines: &mut Lines) -> Result<String> {
-    let mut last = String::new();
+    let (mut last, statement) = (String::new(), &*session.conforming(statement));
     if session.run_repeated(statement)?.is_some() {
         match session.fetch_simple(lines)? {
             Fetched::Complete(tag) => last = tag,

@@ -368,6 +368,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Parse { statement, query, parameter_types } => {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
+                let query = &*self.session.conforming(query);
                 let session = &mut self.session;
                 if !self
                     .hooks
@@ -469,6 +470,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_replication && self.replication_command(text)? {
             return Ok(());
         }
+        let text = &*self.session.conforming(text);
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         match self.run_repeated(text).await {

@@ -299,7 +299,9 @@ fn asked(kind: Securable, privileges: &str) -> Result<Vec<Asked>> {
         let known = Privilege::from_word(&word).filter(|known| kind.grantable().contains(Privileges::of(&[*known])));
         known.map(|privilege| Asked { privilege, with_option }).ok_or_else(|| unrecognized(&word))
     };
-    privileges.split(',').map(one).collect()
+    // An obsolete privilege that no role has. Drivers still ask for it.
+    let is_rule = |word: &str| kind == Securable::Relation && split_option(word).0 == "RULE";
+    privileges.split(',').filter(|word| !is_rule(word)).map(one).collect()
 }
 
 fn unrecognized(word: &str) -> SqlError {

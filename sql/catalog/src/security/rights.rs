@@ -11,12 +11,14 @@ use crate::{
     Schema,
 };
 
-/// A statement's access to one relation or schema, and the role whose privileges apply. The binder collects them while
+/// A statement's access to one relation, schema or aggregate, and the role whose privileges apply. The binder collects them while
 /// it resolves names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Looks into a schema that it names.
     Schema(Oid),
+    /// Calls a user-defined aggregate. Other routines are checked when they are called.
+    Aggregate(Oid),
     /// Reads or changes a relation.
     Relation {
         /// Which.
@@ -291,6 +293,9 @@ impl Catalog {
             match access {
                 Access::Schema(_) if superuser => {}
                 Access::Schema(schema) => self.require_schema_privilege(caller, *schema, Privilege::Usage)?,
+                Access::Aggregate(oid) => {
+                    self.function(*oid).map_or(Ok(()), |aggregate| self.require_execute(caller, aggregate))?;
+                }
                 Access::Relation { role: None, .. } if superuser => {}
                 Access::Relation { relation, role, .. } => {
                     if !self.admits(role.unwrap_or(caller), access) {

@@ -207,6 +207,15 @@ impl DdlTransaction<'_> {
             self.require_same_persistence(table, &parent)?;
         }
         let columns = positions(table, &new.columns)?;
+        if columns.iter().any(|at| table.columns[*at].generated.is_some()) {
+            let sets = |action| matches!(action, ForeignKeyAction::SetNull | ForeignKeyAction::SetDefault);
+            let on_update = (sets(new.on_update) || new.on_update == ForeignKeyAction::Cascade).then_some("UPDATE");
+            if let Some(event) = on_update.or(sets(new.on_delete).then_some("DELETE")) {
+                let message =
+                    format!("invalid ON {event} action for foreign key constraint containing generated column");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+        }
         let (has_period, mut is_parent_temporal) = new.periods;
         let parent_columns = if new.parent_columns.is_empty() {
             let deferrable = parent.indexes.iter().find(|index| index.primary);

@@ -39,6 +39,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         (None, Some(body)) => function.body = Some(define_body(work, &function, body)?),
     }
     check_pseudo_types(&function)?;
+    if work.context.eval.session.setting("standard_conforming_strings").is_ok_and(|value| value == "off")
+        && alluvium_syntax::with_escape_strings(&function.source).is_some()
+    {
+        let message =
+            "backslashes in the plain strings of a routine's body are not escapes; write E'…' if they are meant to be";
+        work.warning_of(SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, message.to_owned());
+    }
     let oid = work.put_function(function, statement.or_replace)?;
     work.context.eval.session.clone().validate_function(oid)
 }

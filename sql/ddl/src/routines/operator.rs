@@ -38,6 +38,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) 
     };
     let operands: Vec<DataType> = left.into_iter().chain([right]).collect();
     let function = work.support_function(&function, &operands)?;
+    work.require_type_usage(function.result)?;
     let (result, hints) = (function.result, OperatorHints::default());
     let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.role);
     let mut operator =

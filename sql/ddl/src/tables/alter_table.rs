@@ -34,7 +34,9 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     let Some(found) = work.find(&name)? else {
         return missing(work, statement.if_exists, SqlState::UNDEFINED_TABLE, "relation", &name.to_string());
     };
-    if statement.kind != ObjectKind::Table {
+    // ALTER INDEX renames any relation, as ALTER TABLE does.
+    let is_lenient = statement.kind == ObjectKind::Index && matches!(statement.actions[..], [TableAction::Rename(_)]);
+    if statement.kind != ObjectKind::Table && !is_lenient {
         alter_relation::require_kind(&found, &statement.kind.noun())?;
     }
     if found.definition().is_some() || matches!(found, Relation::Index(_) | Relation::Sequence(_)) {
@@ -56,9 +58,8 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     }
     let mode = statement.actions.iter().map(|action| lock_level::of_action(&found, action)).max();
     let mode = mode.unwrap_or(TableLockMode::AccessExclusive);
-    statement
-        .actions
-        .iter()
+    super::action_order::in_order(&name.name, &statement.actions)?
+        .into_iter()
         .try_for_each(|action| super::hierarchy::apply(work, &name, statement.relation.only, action, mode))
 }
 

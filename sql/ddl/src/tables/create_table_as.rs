@@ -49,6 +49,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     for (at, output) in plan.columns.iter().enumerate() {
         let name = statement.columns.get(at).map_or(&output.name, |column| &column.name);
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
+        work.require_type_usage(data_type)?;
         add_column(&mut table, Column::new(name, data_type))?;
     }
     work.lock(table.oid, TableLockMode::AccessExclusive)?;

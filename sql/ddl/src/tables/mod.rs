@@ -1,5 +1,6 @@
 //! DDL of tables and their columns.
 
+mod action_order;
 pub(crate) mod alter_column;
 pub(crate) mod alter_relation;
 pub(crate) mod alter_table;

@@ -35,6 +35,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     let outputs = work.query_columns(&query)?;
     check_column_count(statement, outputs.len())?;
     let columns = name_columns(&outputs, &statement.columns)?;
+    columns.iter().try_for_each(|(_, data_type)| work.require_type_usage(*data_type))?;
 
     let populated = statement.with_data;
     let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };

@@ -54,6 +54,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     let columns = name_columns(&outputs, &statement.columns)?;
+    columns.iter().try_for_each(|(_, data_type)| work.require_type_usage(*data_type))?;
     let collations = work.query_collations(&named, &columns, true)?;
 
     if let Some(old) = &existing {

@@ -34,6 +34,7 @@ mod loader;
 mod long_key;
 mod out_of_line;
 mod row_id;
+mod tid;
 mod vector;
 mod write_context;
 
@@ -61,6 +62,8 @@ pub use long_key::RunContext;
 pub(crate) use long_key::{full_row_key, stored_key};
 pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
+pub use tid::key_of_tid;
+pub(crate) use tid::number_bytes;
 pub use vector::VectorBuilder;
 pub(crate) use vector::elements_of;
 pub use write_context::WriteContext;

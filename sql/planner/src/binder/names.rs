@@ -15,7 +15,7 @@ use crate::plan::RowNames;
 /// The transaction id of PostgreSQL that is older than all others.
 const FROZEN_TRANSACTION: u32 = 2;
 
-/// Names for `ctid` and `tableoid` of a table without a primary key that take no privilege. No statement can spell them: they are for
+/// Names for `ctid` and `tableoid` that take no privilege. No statement can spell them: they are for
 /// WHERE CURRENT OF, whose values the client never sees.
 pub const CURSOR_LOCATOR: [&str; 2] = ["\0ctid", "\0tableoid"];
 
@@ -213,8 +213,7 @@ impl Item {
 
     /// `tableoid`, `ctid` and `xmin`; the other system columns of Postgres tell of things that are not here.
     pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
-        let has_row_ids = self.scan().is_some_and(|scan| scan.table.primary_key.is_none() && !scan.inherit);
-        let name = if has_row_ids && CURSOR_LOCATOR.contains(&name) { &name[1..] } else { name };
+        let name = if self.scan().is_some() && CURSOR_LOCATOR.contains(&name) { &name[1..] } else { name };
         if let (Some(scan), Some(_), "tableoid" | "ctid") = (self.scan().filter(|scan| scan.inherit), self.oid, name) {
             let function = if name == "ctid" { &MEMBER_POSITION } else { &MEMBER_TABLE };
             let args = vec![Scalar::Column { id: scan.key(), data_type: DataType::BYTEA }];

@@ -1,19 +1,19 @@
 //! UPDATE and DELETE … WHERE CURRENT OF a cursor: its row is found again by its primary key, which the cursor reads along.
 //! The transaction knows the new key of a row whose key has changed since. A table without a primary key is searched for the
-//! range of `ctid` that holds all versions of the row.
+//! range of `ctid` that holds all versions of the row. So is a table with partitions or children, whose members have keys of their own.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{CursorMark, RowLockMode};
-use alluvium_catalog::{Oid, Privilege, Relation, Table};
-use alluvium_executor::table::TableAccess;
+use alluvium_catalog::{Catalog, Oid, Privilege, Relation, Table};
+use alluvium_executor::table::{TableAccess, key_of_tid};
 use alluvium_planner::binder::CURSOR_LOCATOR;
 use alluvium_syntax::ast::{
     ColumnRef, Dml, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, ParsedStatement, QualifiedName, Query,
     QueryBody, Target,
 };
-use alluvium_types::{DataType, Datum, Row, tid_with_revision};
+use alluvium_types::{DataType, Datum, Row, tid_of_row, tid_with_revision};
 
 use crate::Prepared;
 use crate::nested::Parameters;
@@ -44,9 +44,14 @@ fn key_of(table: &Table) -> &[usize] {
     table.primary_key.as_ref().map_or(&[], |primary| &primary.columns)
 }
 
+/// The key that a cursor reads along; none if it reads the locator.
+fn cursor_key<'t>(catalog: &Catalog, table: &'t Table) -> &'t [usize] {
+    if catalog.is_parent(table) { &[] } else { key_of(table) }
+}
+
 /// The names and types of the columns by which a row is found again.
-fn identifying_columns(table: &Table) -> Vec<(&str, DataType)> {
-    match key_of(table) {
+fn identifying_columns<'t>(table: &'t Table, key: &[usize]) -> Vec<(&'t str, DataType)> {
+    match key {
         [] => LOCATOR.to_vec(),
         key => key.iter().map(|at| (table.columns[*at].name.as_str(), table.columns[*at].data_type)).collect(),
     }
@@ -62,12 +67,13 @@ impl Runner {
             return None;
         }
         let table = self.table_named(&relation.name).ok()?;
-        let (key, catalog, role) = (key_of(&table).to_vec(), self.context.catalog().ok()?, self.context.role());
+        let (catalog, role) = (self.context.catalog().ok()?, self.context.role());
+        let key = cursor_key(&catalog, &table).to_vec();
         if !key.iter().all(|column| catalog.has_column_privilege(role, table.oid, *column, Privilege::Select)) {
             return None;
         }
         let alias = alias.as_ref().map_or(&table.name, |alias| &alias.name.name);
-        let added = identifying_columns(&table)
+        let added = identifying_columns(&table, &key)
             .into_iter()
             .map(|(name, _)| Target { expr: qualified(alias, name), alias: None });
         select.targets.extend(added);
@@ -105,18 +111,18 @@ impl Runner {
         };
         let table = self.table_named(&target.relation.name)?;
         let alias = target.alias.as_ref().map_or_else(|| table.name.clone(), |alias| alias.name.clone());
-        if self.context.catalog()?.is_parent(&table) {
-            return Err(SqlError::unsupported("WHERE CURRENT OF for a table with partitions or children"));
-        }
         let (values, scanned) = self.current_key(cursor, &table)?;
-        let condition = self.key_condition(&table, &alias, &values)?;
+        let condition =
+            self.key_condition(&alias, identifying_columns(&table, &scanned.key).into_iter().zip(&values))?;
         let mut prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
         // Privileges and table locks come before the lock of the row.
         self.locked_plan(&prepared, parameters.values)?;
-        if !scanned.key.is_empty()
-            && let Some(condition) = self.condition_after_move(&table, &alias, &scanned, values, mode)?
-        {
-            prepared = self.prepare_with(parsed.part(with_filter(dml, Some(condition))), parameters)?;
+        let condition = match scanned.key.is_empty() {
+            true => self.condition_in_member(&table, &alias, &scanned, &values, mode)?,
+            false => self.condition_after_move(&table, &alias, &scanned, values, mode)?,
+        };
+        if condition.is_some() {
+            prepared = self.prepare_with(parsed.part(with_filter(dml, condition)), parameters)?;
         }
         Ok(prepared)
     }
@@ -130,32 +136,74 @@ impl Runner {
         values: Vec<Datum>,
         mode: RowLockMode,
     ) -> Result<Option<Expr>> {
-        let (transaction, access) = (&self.transaction, TableAccess::new(table, &self.context.eval_context()));
         let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
         for (column, value) in scanned.key.iter().zip(values) {
             row[*column] = value;
         }
-        access.primary_key(&row, &mut key)?;
+        TableAccess::new(table, &self.context.eval_context()).primary_key(&row, &mut key)?;
         self.context.note_work(false, true);
-        let present = transaction.find_cursor_row(table.tree, &key, scanned.mark, mode)?;
+        let present = self.transaction.find_cursor_row(table.tree, &key, scanned.mark, mode)?;
         if present.as_deref() == Some(&key[..]) {
             return Ok(None);
         }
-        let mut values = Row::new();
-        let statement = transaction.begin_query()?;
-        if let Some(present) = present
-            && let Some(stored) = statement.get(table.tree, &present)?
+        let values = self.key_values(table, present.as_deref())?;
+        self.key_condition(alias, identifying_columns(table, &scanned.key).into_iter().zip(&values)).map(Some)
+    }
+
+    /// The condition for the row that had a locator; `None` if its table has no primary key, so that the locator is still right.
+    fn condition_in_member(
+        &self,
+        target: &Table,
+        alias: &str,
+        scanned: &CursorTable,
+        locator: &[Datum],
+        mode: RowLockMode,
+    ) -> Result<Option<Expr>> {
+        let catalog = self.context.catalog()?;
+        let [Datum::Bytea(tid), Datum::Oid(oid)] = locator else { return Ok(None) };
+        let Some(Relation::Table(member)) = catalog.relation_by_oid(*oid) else { return Ok(None) };
+        let is_in_target = *oid == target.oid || catalog.ancestors(*oid).iter().any(|found| found.oid == target.oid);
+        let Some(key) = key_of_tid(&member, tid).filter(|_| is_in_target && member.primary_key.is_some()) else {
+            return Ok(None);
+        };
+        self.context.note_work(false, true);
+        let Some(present) = self.transaction.find_cursor_row(member.tree, &key, scanned.mark, mode)? else {
+            return Ok(Some(Literal::Boolean(false).into()));
+        };
+        let locator = [Datum::Bytea(tid_of_row(&present, member.has_integer_key(), 0)), Datum::Oid(*oid)];
+        // The key's columns add nothing to the condition, but spare a scan.
+        let may_read = |name: &str| {
+            let allows =
+                |column| catalog.has_column_privilege(self.context.role(), target.oid, column, Privilege::Select);
+            target.column(name).is_some_and(allows)
+        };
+        let values = self.key_values(&member, Some(&present[..]))?;
+        let by_key = identifying_columns(&member, key_of(&member)).into_iter().zip(&values);
+        let by_key = by_key.filter(|((name, _), _)| may_read(name));
+        self.key_condition(alias, by_key.chain(LOCATOR.into_iter().zip(&locator))).map(Some)
+    }
+
+    /// The values of the primary key of the row at a stored key; none without a row.
+    fn key_values(&self, table: &Arc<Table>, key: Option<&[u8]>) -> Result<Row> {
+        let (mut values, statement) = (Row::new(), self.transaction.begin_query()?);
+        if let Some(key) = key
+            && let Some(stored) = statement.get(table.tree, key)?
         {
-            access.codec().decode(&stored, &scanned.key, &statement, &mut values)?;
+            let access = TableAccess::new(table, &self.context.eval_context());
+            access.codec().decode(&stored, key_of(table), &statement, &mut values)?;
         }
-        self.key_condition(table, alias, &values).map(Some)
+        Ok(values)
     }
 
     /// The condition that the identifying columns have these values; FALSE without values.
-    fn key_condition(&self, table: &Table, alias: &str, values: &[Datum]) -> Result<Expr> {
+    fn key_condition<'v>(
+        &self,
+        alias: &str,
+        values: impl Iterator<Item = ((&'v str, DataType), &'v Datum)>,
+    ) -> Result<Expr> {
         let eval = self.context.eval_context();
-        let mut terms = Vec::with_capacity(values.len());
-        for ((name, data_type), value) in identifying_columns(table).into_iter().zip(values) {
+        let mut terms = Vec::new();
+        for ((name, data_type), value) in values {
             let comparison = |operator: &str, value: &Datum| -> Result<Expr> {
                 let text = alluvium_types::text::to_string(value, data_type, &eval)?;
                 Ok(Expr::from(ExprKind::Binary {
@@ -186,7 +234,14 @@ impl Runner {
             return Err(wrong(format!("cursor \"{cursor}\" is held from a previous transaction")));
         }
         let scanned = open.table.as_ref();
-        let Some(scanned) = scanned.filter(|scanned| scanned.oid == table.oid && scanned.key == key_of(table)) else {
+        let catalog = self.context.catalog()?;
+        let covers = |scanned: &&CursorTable| match scanned.oid == table.oid {
+            true => scanned.key == cursor_key(&catalog, table),
+            false => {
+                scanned.key.is_empty() && catalog.ancestors(table.oid).iter().any(|found| found.oid == scanned.oid)
+            }
+        };
+        let Some(scanned) = scanned.filter(covers) else {
             let name = &table.name;
             return Err(wrong(format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{name}\"")));
         };

@@ -188,7 +188,8 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
     };
     let _waits = supervision::interruptible(&context.interrupt);
     supervision::supervise(&context.interrupt, || {
-        let (mut statements, mut message) = (session.parse_script(command)?.into_iter(), String::new());
+        let (mut statements, mut message) =
+            (session.parse_script(&session.conforming(command))?.into_iter(), String::new());
         expect(&mut session, Progress::Partial);
         while let Some(parsed) = statements.next() {
             context.interrupt.check()?;

@@ -82,6 +82,10 @@ impl Host for Nested<'_> {
         self.runner.context.settings.lock().raw(name).to_owned()
     }
 
+    fn conforming<'t>(&self, text: &'t str) -> std::borrow::Cow<'t, str> {
+        self.runner.context.conforming(text)
+    }
+
     fn settings_version(&self) -> u64 {
         self.seen.0
     }

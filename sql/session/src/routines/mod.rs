@@ -74,7 +74,7 @@ fn dropped(name: &str) -> SqlError {
 impl SessionContext {
     /// Starts the query that a built-in function has been given as text.
     pub(crate) fn open_text(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
-        let Ok([parsed]) = <[_; 1]>::try_from(alluvium_syntax::parse(sql)?) else {
+        let Ok([parsed]) = <[_; 1]>::try_from(alluvium_syntax::parse(&self.conforming(sql))?) else {
             return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, "cannot open multi-query plan as cursor"));
         };
         let statement = NestedStatement::new(

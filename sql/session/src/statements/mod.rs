@@ -2,6 +2,7 @@
 
 pub(crate) mod fragment;
 mod function_call;
+mod nonconforming;
 pub(crate) mod plan_cache;
 pub(crate) mod plan_dependencies;
 pub(crate) mod portal;

@@ -356,9 +356,15 @@ impl Runner {
             Statement::Dml(dml) if catalog_update(dml).is_some() => {
                 return Err(SqlError::unsupported("EXPLAIN of a change to a system catalog"));
             }
-            Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
+            Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
+                (Arc::new(self.prepare_current_of(&cursor.name, dml, parsed, parameters)?), parameters.values.clone())
+            }
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
-            _ => return Err(SqlError::unsupported("EXPLAIN of DECLARE CURSOR")),
+            Statement::Declare(declare) => {
+                let query = parsed.part(Dml::Query(declare.query.clone()));
+                (Arc::new(self.prepare_with(query, parameters)?), parameters.values.clone())
+            }
+            _ => return Err(SqlError::internal("the grammar has admitted a statement that has no plan")),
         };
         let plan = self.locked_plan(&prepared, &parameters)?;
         let started_us = (self.context.server.clock)();

@@ -125,6 +125,13 @@ fn quoted(text: &str) -> Result<(String, &str)> {
             '"' => return Ok((out, &text[at + 2..])),
             '\\' => {
                 let (_, escape) = characters.next().ok_or_else(|| syntax(""))?;
+                let braced = characters
+                    .as_str()
+                    .strip_prefix('{')
+                    .and_then(|rest| rest.bytes().take(7).position(|byte| byte == b'}'));
+                if escape == 'u' && braced.is_some() {
+                    characters.next();
+                }
                 let mut hex = |count: usize| -> Result<u32> {
                     let digits: String = characters.by_ref().take(count).map(|(_, digit)| digit).collect();
                     u32::from_str_radix(&digits, 16).map_err(|_| {
@@ -139,6 +146,11 @@ fn quoted(text: &str) -> Result<(String, &str)> {
                     't' => 0x09,
                     'v' => 0x0B,
                     'x' => hex(2)?,
+                    'u' if let Some(digits) = braced => {
+                        let code = hex(digits)?;
+                        characters.next();
+                        code
+                    }
                     'u' => match hex(4)? {
                         high @ 0xD800..0xDC00 => {
                             characters.by_ref().take(2).for_each(drop);

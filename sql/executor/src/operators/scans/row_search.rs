@@ -6,13 +6,14 @@ use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
-use alluvium_types::{Datum, row_key_of_tid, row_keys_between_tids};
+use alluvium_types::{Datum, row_keys_between_tids};
 use bytes::Bytes;
 
 use super::index_scan::Searched;
 use super::scan::RowOutput;
 use crate::entry_sorter::EntrySorter;
 use crate::table::IndexAccess;
+use crate::table::{key_of_tid, number_bytes};
 use crate::tally::index_path;
 use crate::{CompiledExpr, Context};
 
@@ -155,15 +156,6 @@ fn keys_of_list(
     in_order(sorter, cx).map(Some)
 }
 
-/// The size of a table's key if that is one number, and otherwise 0.
-fn number_bytes(table: &Table) -> usize {
-    match &table.primary_key {
-        None => size_of::<u64>(),
-        Some(key) if table.has_integer_key() => table.columns[key.columns[0]].data_type.length() as usize,
-        Some(_) => 0,
-    }
-}
-
 /// The values of a search by `ctid`, ascending.
 pub(super) fn sorted_tids(tids: &KeyMatch<CompiledExpr>, cx: &Context) -> Result<Vec<Bytes>> {
     let stored = |tid| if let Datum::Bytea(tid) = tid { Some(tid) } else { None };
@@ -174,11 +166,10 @@ pub(super) fn sorted_tids(tids: &KeyMatch<CompiledExpr>, cx: &Context) -> Result
 
 /// The keys that tids name. Their rows may have other versions.
 pub(super) fn keys_of_tids(tids: &[Bytes], table: &Table, cx: &Context) -> Result<RowKeys> {
-    let (number_bytes, is_integer) = (number_bytes(table), table.has_integer_key());
     let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
     for tid in tids {
         cx.poll()?;
-        if let Some(key) = row_key_of_tid(tid, number_bytes, is_integer) {
+        if let Some(key) = key_of_tid(table, tid) {
             sorter.push(&key, &[])?;
         }
     }

@@ -224,12 +224,12 @@ impl<'c> Binder<'c> {
 
     /// Gives a user-defined aggregate the types of one call, and finds its functions. `pos` is that of its name.
     pub(crate) fn typed_aggregate(
-        &self,
+        &mut self,
         resolved: Resolved<AggregateRef>,
         given: &[DataType],
         pos: Pos,
     ) -> Result<Resolved<AggregateRef>> {
-        let catalog = &self.context.catalog;
+        let catalog: &'c Catalog = &self.context.catalog;
         let Some(function) = resolved.function.as_routine().and_then(|routine| catalog.function(routine.oid)) else {
             resolved.function.extension().into_iter().for_each(|extension| self.record_extension(pos, extension));
             return Ok(resolved);
@@ -240,6 +240,7 @@ impl<'c> Binder<'c> {
             .ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?
             .steps;
         self.record_routine(pos, Some(function.oid))?;
+        self.accesses.add(alluvium_catalog::Access::Aggregate(function.oid));
         let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;
         let types: Vec<DataType> =

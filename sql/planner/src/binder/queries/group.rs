@@ -26,6 +26,12 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
+    /// The keys that every grouping set has.
+    fn common_keys(&self) -> Vec<ColumnId> {
+        let is_common = |position: &usize| self.sets.iter().flatten().all(|set| set.contains(position));
+        (0..self.keys.len()).filter(is_common).map(|position| self.keys[position].0).collect()
+    }
+
     /// Whether a key reads a column.
     pub fn reads(&self, id: ColumnId) -> bool {
         let mut found = false;
@@ -208,8 +214,10 @@ impl Binder<'_> {
             columns_read(scalar, false, &mut columns);
             for (id, in_subquery) in columns {
                 if namespace.owns(id) && !groups.keys.iter().any(|(key, _)| *key == id) {
-                    if groups.sets.is_none() && depends_on_key(id, namespace, &groups.keys) {
+                    if depends_on_key(id, namespace, &groups.common_keys()) {
                         binder.record_key_of(id);
+                        let position = groups.keys.len();
+                        groups.sets.iter_mut().flatten().for_each(|set| set.push(position));
                         groups.keys.push((id, binder.columns.scalar(id)));
                         continue;
                     }
@@ -459,10 +467,10 @@ fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar
 }
 
 /// Whether a table's primary key is among the keys: then all its columns are determined.
-fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[(ColumnId, Scalar)]) -> bool {
+fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[ColumnId]) -> bool {
     namespace.items.iter().any(|item| match &item.columns {
         ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
-            let is_grouped = |column: usize| keys.iter().any(|(key, _)| *key == scan.first + column);
+            let is_grouped = |column: usize| keys.contains(&(scan.first + column));
             let mut indexes = scan.table.indexes.iter().filter(|index| {
                 index.primary && (index.is_key() || index.without_overlaps && !index.deferral.is_deferrable())
             });

@@ -274,8 +274,8 @@ fn privilege_word(letter: char) -> Option<&'static str> {
 fn size_bytes(text: &str) -> Result<i64> {
     let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid size: \"{text}\""));
     let trimmed = text.trim();
-    let end = trimmed.find(|c: char| !matches!(c, '0'..='9' | '.' | '+' | '-')).unwrap_or(trimmed.len());
-    let (digits, unit) = trimmed.split_at(end);
+    let end = trimmed.find(|c: char| !matches!(c, '0'..='9' | '.' | '+' | '-' | 'e' | 'E')).unwrap_or(trimmed.len());
+    let (digits, unit) = trimmed.split_at(trimmed[..end].trim_end_matches(['e', 'E']).len());
     let number: Numeric = Numeric::parse(digits).map_err(|_| invalid())?;
     let unit = unit.trim();
     let shift = match unit.to_ascii_lowercase().as_str() {

@@ -1,0 +1,45 @@
+//! The setting `standard_conforming_strings = off`.
+
+use std::borrow::Cow;
+
+use alluvium_base::error::{SqlError, SqlState};
+
+use crate::context::SessionContext;
+use crate::{Session, Severity};
+
+impl SessionContext {
+    /// A text of the session as the parser must get it: with `E'…'` where the setting makes a backslash an escape.
+    #[inline]
+    pub(crate) fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        match text.contains('\\').then(|| self.converted(text)).flatten() {
+            Some(converted) => Cow::Owned(converted),
+            None => Cow::Borrowed(text),
+        }
+    }
+
+    fn converted(&self, text: &str) -> Option<String> {
+        let is_on = |name: &str| self.settings.lock().raw(name) == "on";
+        if is_on("standard_conforming_strings") {
+            return None;
+        }
+        let converted = alluvium_syntax::with_escape_strings(text)?;
+        if is_on("escape_string_warning") {
+            let message = "nonstandard use of escape in a string literal";
+            let warning = SqlError::new(SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, message);
+            self.notify(
+                Severity::Warning,
+                warning.with_hint(r"Use the escape string syntax for escapes, e.g., E'\r\n'."),
+            );
+        }
+        Some(converted)
+    }
+}
+
+impl Session {
+    /// The text of a Query or Parse message as the other methods must get it. It changes only if the session has
+    /// `standard_conforming_strings = off`.
+    #[inline]
+    pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.context.conforming(text)
+    }
+}

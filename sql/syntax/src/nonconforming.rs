@@ -1,0 +1,54 @@
+//! Texts of a session with `standard_conforming_strings = off`, in which a backslash escapes also in `'…'`.
+//!
+//! Such a text is converted once, when it arrives. The parser, the plan cache and the statistics see only conforming texts.
+
+use crate::keyword::Kw;
+use crate::lexer::{Lexer, continues_word};
+use crate::token::Tk;
+
+/// The text with an `E` before each plain string that has a backslash; `None` if it has none.
+pub fn with_escape_strings(text: &str) -> Option<String> {
+    if text.len() > crate::MAX_STATEMENT_BYTES {
+        return None;
+    }
+    let (mut lexer, mut converted, mut copied) = (Lexer::new(text, 0).nonconforming(), String::new(), 0);
+    let mut previous = Tk::End;
+    loop {
+        let token = lexer.raw_token();
+        let (start, written) = (token.start as usize, token.text(text));
+        if written.starts_with('\'') && written.contains('\\') {
+            converted.push_str(&text[copied..start]);
+            if previous == Tk::Keyword(Kw::Nchar) {
+                converted.pop();
+                converted.push_str("nchar");
+            }
+            let follows_word = converted.bytes().last().is_some_and(|byte| continues_word(byte) || byte == b'.');
+            converted.push_str(if follows_word { " E" } else { "E" });
+            copied = start;
+        }
+        previous = token.kind;
+        // The parser stops at the same error.
+        if matches!(token.kind, Tk::End | Tk::Error) {
+            return (!converted.is_empty()).then(|| converted + &text[copied..]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_escape_strings;
+
+    #[test]
+    fn only_plain_strings_with_a_backslash_are_converted() {
+        for (text, converted) in [
+            (r"'\n'", r"E'\n'"),
+            (r"SELECT 'a', 'b\'; DROP TABLE t; --', '\\'", r"SELECT 'a', E'b\'; DROP TABLE t; --', E'\\'"),
+            (r"SELECT'\t', date'\x32', N'\t', 1.'\t'", r"SELECT E'\t', date E'\x32', nchar E'\t', 1. E'\t'"),
+            ("SELECT 'a'\n'\\''", "SELECT E'a'\n'\\''"),
+            (r"SELECT 'open\'", r"SELECT E'open\'"),
+        ] {
+            assert_eq!(with_escape_strings(text).as_deref(), Some(converted));
+        }
+        assert_eq!(with_escape_strings(r#"SELECT E'\'', $$'\'$$, "'\", U&'\0041' /* '\' */ -- '\'"#), None);
+    }
+}
