@@ -1,7 +1,8 @@
 //! XPath 1.0, by `xpath-eval` over a [`Tree`].
 //!
-//! An expression can take exponential time, and the library has no way to stop. But it calls [`Node`] at every step. Those
-//! methods poll for interrupts, and unwind with the error to [`Path::evaluate`]. This is no panic, so nothing is logged.
+//! An expression can take exponential time, and the library has no way to stop. But it calls [`Node`] at every step, and
+//! each predicate is made to read a variable. Both poll for interrupts, and unwind with the error to [`Path::evaluate`].
+//! This is no panic, so nothing is logged.
 
 use std::cmp::Ordering;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -9,7 +10,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::{stack, supervision};
 use hashbrown::HashMap;
-use xpath_eval::{EvaluationContext, ExpandedName, Expr, FilterExpr, NodeKind, PathExpr, PrimaryExpr, Value};
+use xpath_eval::{
+    EvaluationContext, ExpandedName, Expr, FilterExpr, MultiplicativeOp, NodeKind, PathExpr, PrimaryExpr, QName, Value,
+};
 
 use super::tree::{Tree, XML_NAMESPACE};
 
@@ -33,10 +36,10 @@ impl Path {
     /// Parses an expression. 10608 if it is malformed, and 54001 if it is too complex.
     pub fn parse(text: &str) -> Result<Self> {
         check_size(text)?;
-        let expr = xpath_eval::parse(text).map_err(|error| {
+        let mut expr = xpath_eval::parse(text).map_err(|error| {
             SqlError::new(INVALID_EXPRESSION, "invalid XPath expression").with_detail(error.to_string())
         })?;
-        check_calls(&expr)?;
+        make_interruptible(&mut expr)?;
         Ok(Self(expr))
     }
 
@@ -48,7 +51,12 @@ impl Path {
             let uri = prefixes.get(prefix).copied().or((prefix == "xml").then_some(XML_NAMESPACE));
             Some(or_unwind(uri.ok_or_else(|| failed(format!("undefined namespace prefix \"{prefix}\"")))).to_owned())
         };
+        let variable = |name: &QName| {
+            or_unwind(supervision::poll());
+            name.local.is_empty().then_some(Value::<Node<'a>>::Number(1.0))
+        };
         let mut context = EvaluationContext::new(node);
+        context.variables = Some(&variable);
         context.namespaces = Some(&lookup);
         match catch_unwind(AssertUnwindSafe(|| xpath_eval::evaluate(&self.0, &context))) {
             Ok(value) => value.map_err(|error| failed(error.to_string())),
@@ -82,8 +90,8 @@ fn check_size(text: &str) -> Result<()> {
     stack::room_for(4 * deepest + separators)
 }
 
-/// Refuses calls of `translate` that could take quadratic time without a poll.
-fn check_calls(expr: &Expr) -> Result<()> {
+/// Adds a poll to each predicate, and refuses calls of `translate` that could take quadratic time without one.
+fn make_interruptible(expr: &mut Expr) -> Result<()> {
     let mut pending = vec![expr];
     while let Some(expr) = pending.pop() {
         let (filter, path) = match expr {
@@ -94,33 +102,63 @@ fn check_calls(expr: &Expr) -> Result<()> {
             | Expr::Relational(left, _, right)
             | Expr::Additive(left, _, right)
             | Expr::Multiplicative(left, _, right) => {
-                pending.extend([&**left, &**right]);
+                pending.extend([&mut **left, &mut **right]);
                 continue;
             }
             Expr::Negate(operand) => {
-                pending.push(operand);
+                pending.push(&mut **operand);
                 continue;
             }
             Expr::Path(PathExpr::Location(path)) => (None, Some(path)),
             Expr::Path(PathExpr::Filter(filter)) => (Some(filter), None),
             Expr::Path(PathExpr::FilterLocation(filter, path)) => (Some(filter), Some(path)),
         };
-        pending.extend(path.iter().flat_map(|path| &path.steps).flat_map(|step| &step.predicates));
-        pending.extend(filter.iter().flat_map(|filter| &filter.predicates));
-        match filter.map(|filter| &filter.primary) {
-            Some(PrimaryExpr::Parenthesized(inner)) => pending.push(inner),
+        let (primary, own) = filter.map(|FilterExpr { primary, predicates }| (primary, predicates)).unzip();
+        let of_steps = path.into_iter().flat_map(|path| &mut path.steps).map(|step| &mut step.predicates);
+        for predicate in own.into_iter().chain(of_steps).flatten() {
+            add_poll(predicate);
+            pending.push(predicate);
+        }
+        match primary {
+            Some(PrimaryExpr::Parenthesized(inner)) => pending.push(&mut **inner),
             Some(PrimaryExpr::Function(call)) => {
                 if call.name.local == "translate" && !call.args.get(1).is_none_or(is_short_literal) {
                     return Err(SqlError::unsupported(format!(
                         "translate() of XPath with a second argument other than a literal of at most {MAX_TRANSLATED} characters"
                     )));
                 }
-                pending.extend(&call.args);
+                pending.extend(&mut call.args);
             }
             _ => {}
         }
     }
     Ok(())
+}
+
+/// Joins a predicate with the variable without a name, which is 1. A number stays one, since it means a position.
+fn add_poll(predicate: &mut Expr) {
+    let primary = PrimaryExpr::Variable(QName { prefix: None, local: String::new() });
+    let one = Expr::Path(PathExpr::Filter(FilterExpr { primary, predicates: Vec::new() }));
+    let own = Box::new(std::mem::replace(predicate, one.clone()));
+    *predicate = match is_number(&own) {
+        true => Expr::Multiplicative(Box::new(one), MultiplicativeOp::Mul, own),
+        false => Expr::And(Box::new(one), own),
+    };
+}
+
+fn is_number(expr: &Expr) -> bool {
+    const NUMERIC: &[&str] =
+        &["ceiling", "count", "floor", "last", "number", "position", "round", "string-length", "sum"];
+    match expr {
+        Expr::Additive(..) | Expr::Multiplicative(..) | Expr::Negate(_) => true,
+        Expr::Path(PathExpr::Filter(filter)) => match &filter.primary {
+            PrimaryExpr::Number(_) => true,
+            PrimaryExpr::Parenthesized(inner) => is_number(inner),
+            PrimaryExpr::Function(call) => NUMERIC.contains(&call.name.local.as_str()),
+            PrimaryExpr::Literal(_) | PrimaryExpr::Variable(_) => false,
+        },
+        _ => false,
+    }
 }
 
 fn is_short_literal(expr: &Expr) -> bool {
