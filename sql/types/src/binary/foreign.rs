@@ -57,7 +57,8 @@ pub(super) fn convert_sent(
     start: usize,
     context: &EvalContext,
 ) -> Result<()> {
-    if !context.encoding.is_foreign() || out[start..].is_ascii() {
+    // XML without a declaration of its encoding is UTF-8.
+    if !context.encoding.is_foreign() || data_type.base == BaseType::Xml || out[start..].is_ascii() {
         return Ok(());
     }
     let shown = text::to_string(value, data_type, context)?;
