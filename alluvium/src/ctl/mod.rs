@@ -47,6 +47,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "cancel",
             "terminate",
             "tables",
+            "indexes",
             "roles",
             "schema-diff",
             "insights",

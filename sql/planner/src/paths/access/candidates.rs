@@ -181,7 +181,8 @@ impl Planner<'_> {
         let (mut texts, mut has_constant) = (Vec::new(), false);
         for Key { expr, options } in &keys {
             let lowered = self.lower(expr, &layout)?;
-            let names = Names { input: &input, outer: &[], subplans: &|_| String::new(), eval: &self.context.eval };
+            let (subplans, eval) = (&|_: &_| String::new(), &self.context.eval);
+            let names = Names { input: &input, outer: &[], subplans, eval, hides_constants: false };
             let text = deparse(&lowered, &names);
             texts.push(if matches!(expr, Scalar::Column { .. }) {
                 text + options

@@ -114,10 +114,6 @@ impl Runner {
     /// The rows of a function of `hypopg`.
     pub(super) fn call_hypopg(&self, call: AdviceCall, args: &[Datum], eval: &EvalContext) -> Result<Vec<Row>> {
         let (catalog, state) = (self.context.catalog()?, &self.context.hypothetical);
-        // A cached plan may outlast the extension.
-        if catalog.extension_named(HYPOPG.name).is_none() {
-            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, "the extension \"hypopg\" has been dropped"));
-        }
         let value = match (call, args) {
             (AdviceCall::Create, [Datum::Text(sql)]) => return self.create_hypothetical(sql),
             (AdviceCall::List, _) => return self.list_hypothetical(&catalog, eval),
