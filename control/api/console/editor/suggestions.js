@@ -18,13 +18,17 @@ const NAMES = `SELECT pg_catalog.to_json(pg_catalog.current_schemas(true)); ${CA
   SELECT json_agg(json_build_array(pronamespace::int8, proname, quote_ident(proname)))
   FROM (SELECT DISTINCT pronamespace, proname FROM pg_proc WHERE proname !~ '^_' ORDER BY 1, 2 LIMIT ${MAX_NAMES}) p`;
 
-/** Requests by branch, login and SQL. One that has failed is not repeated for each key. */
+/** Requests by branch, login and SQL. One that the database has refused is not repeated for each key. */
 const requests = new Map();
 export const forgetNames = () => requests.clear();
 
 function read(sql, shape) {
   const key = JSON.stringify([ofBranch("sql"), login, sql]);
-  if (!requests.has(key)) requests.set(key, query(ofBranch("sql"), sql).then(shape));
+  const onerror = error => {
+    if (error.status === 429 || error.status === 503) requests.delete(key);
+    throw error;
+  };
+  if (!requests.has(key)) requests.set(key, query(ofBranch("sql"), sql).then(shape, onerror));
   return requests.get(key);
 }
 

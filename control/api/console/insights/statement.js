@@ -48,5 +48,5 @@ export function statement(parameters) {
     await charts.refresh();
   };
   const text = card(`Statement in ${meant.database}`, h("a", { href: link("insights") }, "All statements"), h("div.body", h("pre.statement", meant.statement)));
-  return { actions: rangeChoice(), content: [text, charts.element, list], seconds: 5, refresh };
+  return { actions: rangeChoice(), content: [text, charts.element, h("p.remark", "The charts have only the times at which it was among the 16 costliest statements of its compute."), list], seconds: 5, refresh };
 }

@@ -46,7 +46,7 @@ export function tablePage(parameters) {
   const refresh = async () => {
     const found = await call(ofBranch("tables", { database, schema, table: name }));
     const [one] = found.tables;
-    if (!one) return [columns, indexes].forEach(part => fill(part, empty("There is no such table.")));
+    if (!one) return [columns, indexes].forEach(part => fill(part, empty("No table of this name holds rows. A partitioned table is shown by its partitions.")));
     const isFirst = oid === null;
     oid = one.oid;
     refill(tiles,

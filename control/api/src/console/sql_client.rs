@@ -155,15 +155,23 @@ pub(super) async fn run(backend: &dyn Backend, target: &SqlTarget, request: &Sql
     answer
 }
 
-/// The same with all rows, for which only the limit of the connection holds.
+/// The same with all rows. 54000 if they take more than `max_bytes` of memory.
 pub(super) async fn read_all(
     backend: &dyn Backend,
     target: &SqlTarget,
     request: &SqlRequest,
+    max_bytes: usize,
 ) -> Result<Vec<SqlResult>, SqlFailure> {
     let mut answer = SqlAnswer::default();
-    session(backend, target, request, (usize::MAX, usize::MAX), &mut answer).await?;
-    Ok(answer.results)
+    session(backend, target, request, (usize::MAX, max_bytes), &mut answer).await?;
+    require_whole(answer.results, max_bytes)
+}
+
+fn require_whole(results: Vec<SqlResult>, max_bytes: usize) -> Result<Vec<SqlResult>, SqlFailure> {
+    if results.iter().all(|result| result.rows.len() as u64 == result.row_count) {
+        return Ok(results);
+    }
+    Err(failure(SqlState::PROGRAM_LIMIT_EXCEEDED.code(), format!("the result exceeds {} MiB", max_bytes >> 20)))
 }
 
 /// The rows of each result that are kept, and the bytes of all.
@@ -319,4 +327,16 @@ async fn read_results(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_with_dropped_rows_is_not_whole() {
+        let result = |row_count| vec![SqlResult { rows: vec![vec![None]], row_count, ..SqlResult::default() }];
+        assert_eq!(require_whole(result(1), 0), Ok(result(1)));
+        assert_eq!(require_whole(result(2), 0).map_err(|failure| failure.sqlstate), Err("54000".to_owned()));
+    }
 }

@@ -36,13 +36,18 @@ fn fingerprint_at(plan: &Plan, seed: u64, depth: usize) -> u64 {
         if let (Node::Project { input, .. } | Node::Filter { input, .. }, 0) = (&plan.node, subplans) {
             return fingerprint_at(input, seed, depth + 1);
         }
-        let mut previous = None;
+        let (mut previous, mut kinds) = (None, 0);
         plan.for_each_input(&mut |input| {
             let own = fingerprint_at(input, seed, depth + 1);
             if previous.replace(own) != Some(own) {
                 own.hash(&mut hasher);
+                kinds += 1;
             }
         });
+        // The plan for a single partition has no Append.
+        if let (Node::Append { .. }, Some(only), 1, 0) = (&plan.node, previous, kinds, subplans) {
+            return only;
+        }
     }
     hash_operator(&plan.node, &mut hasher);
     hasher.finish()

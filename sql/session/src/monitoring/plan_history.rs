@@ -14,15 +14,16 @@ use alluvium_settings::TrackedStatements;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::statement_statistics::Shaped;
 use crate::statements::prepared::CachedPlan;
 use crate::{Prepared, Server, SessionContext};
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
-/// The capacity of a shard. Beyond it half goes: first statements with one plan, and of those the least recently used.
+/// The capacity of a shard. Beyond it the least recently used half goes.
 const MAX_STATEMENTS: usize = 320;
 const MAX_BYTES: usize = 512 << 10;
+/// A statement whose plan has changed then counts as used so much later.
+const CHANGE_BONUS_US: i64 = 3_600_000_000;
 /// Periods of one statement. Beyond it the least recently used one goes.
 const MAX_PERIODS: usize = 8;
 /// The length at which the text of a plan is cut.
@@ -118,7 +119,8 @@ struct Shard {
 impl Shard {
     fn trim(&mut self) {
         let worth = |plans: &StatementPlans| {
-            (plans.periods.len() > 1, plans.periods.iter().map(|period| period.uses.last_us).max())
+            let bonus_us = if plans.periods.len() > 1 { CHANGE_BONUS_US } else { 0 };
+            plans.periods.iter().map(|period| period.uses.last_us.saturating_add(bonus_us)).max()
         };
         let mut all: Vec<_> = self.statements.drain().collect();
         all.sort_by_cached_key(|(_, plans)| Reverse(worth(plans)));
@@ -212,11 +214,11 @@ impl PlanHistory {
 impl SessionContext {
     /// Enters a plan of `planned` before its first execution. `sent` is the client's statement: the same, or an EXECUTE of it.
     #[cold]
-    pub(crate) fn record_plan(self: &Arc<Self>, sent: &Shaped, planned: &Prepared, plan: &CachedPlan) {
+    pub(crate) fn record_plan(self: &Arc<Self>, sent: &Prepared, planned: &Prepared, plan: &CachedPlan) {
         if planned.unchecked || self.settings.lock().typed().tracked_statements == TrackedStatements::None {
             return;
         }
-        let (history, tree) = (&self.server.statements.plans, &*plan.planned.plan);
+        let (history, tree, sent) = (&self.server.statements.plans, &*plan.planned.plan, sent.shaped());
         let key = (self.role(), self.database, sent.id);
         let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
         let text = history.text_of(key, id).unwrap_or_else(|| {
@@ -272,14 +274,16 @@ mod tests {
     }
 
     #[test]
-    fn the_history_is_bounded_and_keeps_changes() {
+    fn the_history_is_bounded_and_keeps_recent_changes() {
         let alternating: Vec<_> = (1..100).flat_map(|plan| [(0, 1), (plan, 1)]).collect();
         let kept = periods(&alternating);
         assert_eq!((kept.len(), kept[0]), (MAX_PERIODS, (0, None, 99)));
 
         for (text_bytes, most) in [(1, MAX_STATEMENTS + 1), (MAX_TEXT_BYTES, MAX_BYTES / MAX_TEXT_BYTES + 2)] {
             let history = PlanHistory::default();
-            [1, 2].into_iter().for_each(|plan| run(&history, 0, plan, 1, 0, 1));
+            for (statement, time_us) in [(0, 0), (-(SHARDS as i64), -CHANGE_BONUS_US)] {
+                [1, 2].into_iter().for_each(|plan| run(&history, statement, plan, 1, time_us, 1));
+            }
             for number in 1..3 * MAX_STATEMENTS as i64 {
                 run(&history, number * SHARDS as i64, 1, 1, number, text_bytes);
                 assert!(history.shards[0].lock().bytes <= MAX_BYTES);
@@ -287,6 +291,7 @@ mod tests {
             let all = history.all();
             assert!((most / 3..=most).contains(&all.len()), "{} of {most}", all.len());
             assert_eq!(all.iter().filter(|period| period.statement_id == 0).count(), 2);
+            assert!(all.iter().all(|period| period.statement_id >= 0), "an old change is kept");
         }
         assert!(clipped("é".repeat(MAX_TEXT_BYTES)).len() <= MAX_TEXT_BYTES);
     }

@@ -494,7 +494,7 @@ impl Session {
             None => self.runner()?.locked_plan(prepared, &parameters)?,
         };
         if plan.recorded.get().is_none() {
-            let sent = self.portals.get(name).expect("still there").prepared.shaped();
+            let sent = &self.portals.get(name).expect("still there").prepared;
             self.context.record_plan(sent, prepared, &plan);
         }
         let execution = match self.restart.execution.take() {

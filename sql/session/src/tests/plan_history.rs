@@ -60,8 +60,8 @@ fn partitions_share_a_plan_and_a_large_plan_has_no_text() {
     for key in 0..3 {
         query(&mut session, &format!("CREATE TABLE p{key} PARTITION OF p FOR VALUES IN ({key})"));
     }
-    (0..3).for_each(|key| _ = query(&mut session, &format!("SELECT count(*) FROM p WHERE k = {key}")));
-    let plans = "SELECT calls FROM alluvium_statement_plans WHERE query LIKE 'SELECT count%'";
+    (0..3).for_each(|key| _ = query(&mut session, &format!("SELECT k, a FROM p WHERE k >= {key}")));
+    let plans = "SELECT calls FROM alluvium_statement_plans WHERE query LIKE 'SELECT k, a%'";
     assert_eq!(query(&mut session, plans), "3 SELECT 1");
     query(&mut session, &format!("SELECT a AS deep FROM p0 WHERE {}a{} = 1", "abs(".repeat(60), ")".repeat(60)));
     query(&mut session, &format!("SELECT a AS wide FROM p0 WHERE k IN (a{})", ", a + k".repeat(4000)));

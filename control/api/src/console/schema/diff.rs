@@ -18,6 +18,8 @@ use crate::console::sql::Peer;
 use crate::console::{Answer, Console, Shared, SqlFailure, SqlResult, sql_client};
 
 const OBJECTS: &str = include_str!("objects.sql");
+/// The memory for the rows of one side.
+const MAX_SCHEMA_BYTES: usize = 32 << 20;
 /// Limits of an answer. Further differences are only counted.
 const MAX_DIFFERENCES: usize = 5000;
 const MAX_ANSWER_BYTES: usize = 8 << 20;
@@ -115,7 +117,7 @@ impl Console {
     async fn schema(&self, branch: &str, peer: Peer, login: Login) -> Result<Result<Schema, SqlFailure>, ErrorBody> {
         let request = login.with_sql(OBJECTS.to_owned())?;
         let (_permit, target) = self.admit(branch, peer).await?;
-        let results = sql_client::read_all(&*self.backend, &target, &request).await;
+        let results = sql_client::read_all(&*self.backend, &target, &request, MAX_SCHEMA_BYTES).await;
         Ok(results.map(schema).map_err(|failure| SqlFailure {
             message: format!("branch {branch}: {}", failure.message),
             position: None,

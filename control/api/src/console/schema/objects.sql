@@ -1,5 +1,5 @@
 -- The objects of a database. Each row has a kind, an object, a part of it or NULL, and a definition without OIDs.
--- An object's parts are shown in the order of these queries. Members of extensions are left out, as in a dump.
+-- An object's parts are shown in the order of these queries. Members of extensions are left out, except for their privileges.
 BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 -- Names are printed with their schemas, and constants alike on both sides. No function of a user can be called.
 SET LOCAL search_path = pg_catalog, pg_temp;
