@@ -186,7 +186,10 @@ fn advise(keys: &Keys, server: &Server, advisor: &Advisor, workloads: &[String])
     };
     let missing = advice.missing.iter().map(|index| MissingIndex {
         id: keys.id_of(&index.definition),
-        definition: alluvium_syntax::without_literals(&index.definition),
+        definition: match index.has_constant {
+            true => alluvium_syntax::without_literals(&index.definition),
+            false => index.definition.clone(),
+        },
         is_redacted: index.has_constant,
         gain_ms: index.gain_ms,
         gain_share: index.gain_share,

@@ -41,7 +41,7 @@ export function advisor(parameters) {
     const result = h("div.stack", table(columns, index.statements));
     const facts = `${percent(index.gainShare)} of the workload · ${counted(index.statementCount, "statement")} · about ${bytes(index.bytes)} · adds ${time(index.writeMs)} to writes`;
     const redacted = index.isRedacted && h("small", "Its constants are left out. The view alluvium_missing_indexes has them.");
-    return card([`Saves ${time(index.gainMs)}`, h("small", facts)], verifier("Verify", [index], result), h("div.stack", copyable(`${index.definition};`), redacted, result));
+    return card([`Saves ${time(index.gainMs)}`, h("small", facts)], verifier("Verify", [index], result), h("div.body.stack", copyable(`${index.definition};`), redacted, result));
   };
 
   const show = found => {
@@ -58,7 +58,7 @@ export function advisor(parameters) {
       found.unreachable.length && `no answer from ${found.unreachable.join(", ")}`,
       found.unreadableCount && "other computes are left out for lack of a cluster token",
     ];
-    const together = h("div.stack", found.missing.length ? h("p.remark", "The gains are estimates for the recorded calls. Verify measures them.") : empty("No index is missing."));
+    const together = h("div.body.stack", found.missing.length ? h("p.remark", "The gains are estimates for the recorded calls. Verify measures them.") : empty("No index is missing."));
     const all = found.missing.length > 1 && verifier("Verify all", found.missing, together);
     fill(choice, select("Database", found.databases, database, database => (location.hash = link("advisor", { database }))));
     fill(

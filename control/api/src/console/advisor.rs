@@ -235,7 +235,7 @@ impl Console {
                 return Ok(answer);
             }
         }
-        Err(unavailable(format!("no compute serves branch {branch} now")))
+        Err(unavailable(format!("no compute of branch {branch} is running, so it has no recorded workload")))
     }
 
     /// Creates the branch `trial`, and verifies there until the caller has gone.

@@ -42,7 +42,7 @@ impl Session {
             let execution = self.execution_of(portal);
             self.uncommitted = Some(Uncommitted { prepared, plan, call, execution, committing_since_us });
         } else if context.count(&prepared, plan.as_deref(), &call) {
-            self.offer_sample(prepared.shaped(), self.execution_of(portal), &call);
+            self.offer_sample(&prepared, self.execution_of(portal), &call);
         }
     }
 
@@ -70,7 +70,7 @@ impl Session {
             && let Some(Uncommitted { prepared, plan, call, execution, .. }) = self.uncommitted.take()
             && self.context.count(&prepared, plan.as_deref(), &call)
         {
-            self.offer_sample(prepared.shaped(), execution, &call);
+            self.offer_sample(&prepared, execution, &call);
         }
     }
 }

@@ -86,13 +86,15 @@ fn values_and_advice_are_shown_only_to_those_who_may_see_the_statement() {
     let [one, other, watcher] = &mut ["one", "other", "watcher"].map(|role| connect_as(&owner.context.server, role));
     run(one, "SET app.key = 'k'; PREPARE p AS SELECT * FROM t WHERE doc ->> 'secret' = $1; EXECUTE p ('value')");
     run(one, &format!("EXECUTE p ('{}')", "long".repeat(5000)));
-    run(one, &format!("SELECT '{}' AS secret", "long".repeat(5000)));
+    run(one, &format!("SELECT '{}' AS secret FROM t", "long".repeat(5000)));
     let samples = "SELECT userid::regrole, parameters, settings FROM alluvium_statement_samples WHERE userid = 'one'::regrole AND query ~ 'AS.*secre[t]'
         ORDER BY 2";
     let settings = r#"{app.key=k,"search_path=\"$user\", public"}"#;
     assert_eq!((run(other, samples), advice(other)), (Vec::new(), Vec::new()));
-    for session in [&mut *watcher, &mut *owner, &mut *one] {
-        assert_eq!(run(session, samples), [format!("one|{{value}}|{settings}"), format!("one|NULL|{settings}")]);
+    assert_eq!(run(owner, samples), [format!("one|{{value}}|{settings}"), format!("one|NULL|{settings}")]);
+    run(owner, "SELECT set_config('role', 'one', true) AS secret FROM parent LIMIT 1");
+    for session in [&mut *watcher, &mut *one] {
+        assert_eq!(run(session, samples), ["one|NULL|NULL"; 2]);
         assert_eq!(advice(session), ["t USING btree (((doc ->> 'secret'::text)))"]);
     }
     run(owner, "REVOKE SELECT ON t FROM one");
@@ -115,9 +117,25 @@ fn a_statement_is_planned_with_its_own_path_and_policies() {
 }
 
 #[test]
+fn planning_runs_no_code_of_a_role() {
+    let session = &mut prepared();
+    let setup = "CREATE SEQUENCE runs; CREATE DOMAIN counted AS int CHECK (nextval('runs') > 0);
+        CREATE TYPE pair AS (n counted); SELECT '(1)'::pair FROM t WHERE name = 'x';
+        SELECT * FROM t WHERE to_tsvector('simple', name) @@ 'x'; SET enable_bitmapscan = off";
+    run(session, setup);
+    let runs = run(session, "SELECT last_value FROM runs");
+    let advised = advice(session);
+    assert!(matches!(&advised[..], [only] if only.starts_with("t USING gin ((to_tsvector(")), "{advised:?}");
+    assert_eq!(run(session, "SELECT last_value FROM runs"), runs);
+}
+
+#[test]
 fn a_workload_has_the_statements_that_took_longest() {
     let session = &mut prepared();
-    run(session, &(0..400).map(|number| format!("SELECT 1 AS c{number};")).collect::<String>());
+    run(
+        session,
+        &(0..400).map(|number| format!("SELECT 1 AS c{number} FROM parent WHERE id = 1;")).collect::<String>(),
+    );
     run(session, &"SELECT * FROM t WHERE b = 7;".repeat(3));
     assert_eq!(run(session, "SELECT count(*) FROM alluvium_statement_samples"), ["300"]);
     assert_eq!(advice(session), ["t USING btree (b)"]);

@@ -10,7 +10,7 @@
 //!
 //! - A sample holds values of its statement. SQL shows it, and advice that follows from it, only to a role that may see the statement.
 //! - A recorded statement is bound, planned and replayed only as its own role, with its own settings.
-//! - The advisor runs a statement only in [`Advisor::verify`].
+//! - The advisor runs a statement, or any code of a role, only in [`Advisor::verify`].
 
 mod choice;
 pub(crate) mod hypothetical;
@@ -22,7 +22,7 @@ mod workload;
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_catalog::READ_ALL_STATS_OID;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::index_advice::AdviceCall;
@@ -62,11 +62,6 @@ impl Runner {
     }
 
     fn missing_rows(&self) -> Result<Vec<Row>> {
-        // Planning may check a domain, whose function could read this view again.
-        if self.context.frames.is_delegated() {
-            let message = "cannot read alluvium_missing_indexes within security-restricted operation";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
         let row = |index: MissingIndex| {
             let ids = index.statements.iter().map(|helped| Datum::Int8(helped.id));
             let texts = index.statements.iter().map(|helped| Datum::text(&helped.text));
@@ -104,8 +99,9 @@ impl Runner {
         Ok(self.unneeded_indexes(&workload)?.into_iter().map(row).collect())
     }
 
+    /// Only superusers see parameters and settings. Sessions that share a role may keep secrets from each other there.
     fn sample_rows(&self) -> Result<Vec<Row>> {
-        let mut rows = Vec::new();
+        let (mut rows, is_superuser) = (Vec::new(), self.context.catalog()?.is_superuser(self.context.role()));
         for statement in &self.visible_workload()?.statements {
             for sample in &statement.samples {
                 let text = |value: &Option<String>| value.as_ref().map_or(Datum::Null, Datum::text);
@@ -115,8 +111,8 @@ impl Runner {
                     Datum::Oid(statement.role),
                     Datum::Int8(statement.id),
                     Datum::text(&sample.text),
-                    values.unwrap_or(Datum::Null),
-                    array(DataType::TEXT, settings),
+                    values.filter(|_| is_superuser).unwrap_or(Datum::Null),
+                    if is_superuser { array(DataType::TEXT, settings) } else { Datum::Null },
                 ]);
             }
         }

@@ -31,6 +31,9 @@ const MAX_FOREIGN_KEYS: usize = 16;
 /// The candidates of a workload. Their OIDs are their positions plus one, and so below those of real indexes.
 const MAX_PROPOSALS: usize = 4096;
 
+/// The beginnings of the SQLSTATEs that say nothing about a statement: of connections, resources, shutdowns, I/O and damage.
+const ENVIRONMENT_ERRORS: [&str; 5] = ["08", "53", "57", "58", "XX001"];
+
 /// A sample that can be planned.
 pub(super) struct BoundSample {
     pub bound: Bound,
@@ -109,6 +112,11 @@ pub(super) fn parse_values(
     values.iter().zip(types).map(parse).collect()
 }
 
+/// The context in which a sample is planned. A constant whose input would check a domain fails there, so no code of a role runs.
+fn without_effects(context: PlanContext<'_>) -> PlanContext<'_> {
+    PlanContext { eval: Arc::new(context.eval.without_effects()), ..context }
+}
+
 /// The settings under which the advisor's own statements are read.
 fn own_settings() -> Vec<(String, String)> {
     vec![("search_path".to_owned(), "pg_catalog".to_owned())]
@@ -134,7 +142,7 @@ impl Runner {
     }
 
     /// Runs `work` as a security-restricted operation of a role, without the session's temporary objects, and undoes its effects.
-    /// `None` if it fails, since one statement must not withhold the advice for all. Only an interrupt is an error.
+    /// `None` if it fails, since one statement must not withhold the advice for all. Interrupts and [`ENVIRONMENT_ERRORS`] are passed on.
     fn as_role<T>(
         &self,
         role: Oid,
@@ -145,6 +153,8 @@ impl Runner {
         let outcome = context.without_notices(|| {
             let _frame = context.enter(FrameKind::Delegated);
             context.restricted(role, || {
+                let own = context.settings.lock().for_replay();
+                own.iter().try_for_each(|(name, _)| context.set_setting(name, None, Scope::Local))?;
                 settings.iter().try_for_each(|(name, value)| context.set_setting(name, Some(value), Scope::Local))?;
                 context.settings_changed();
                 work()
@@ -152,7 +162,11 @@ impl Runner {
         });
         self.rollback_to(&savepoint);
         self.release(&savepoint);
-        context.interrupt.check().map(|()| outcome.ok())
+        context.interrupt.check()?;
+        match outcome {
+            Err(error) if ENVIRONMENT_ERRORS.iter().any(|code| error.code().starts_with(code)) => Err(error),
+            other => Ok(other.ok()),
+        }
     }
 }
 
@@ -248,7 +262,7 @@ impl<'a> Analysis<'a> {
         let parsed = parse_sample(&sample.text)?;
         self.runner.in_plan_context(&self.catalog, |context| {
             let hints = hinted_types(&sample.types, &context.eval)?;
-            let context = PlanContext { parameter_hints: &hints, ..context };
+            let context = PlanContext { parameter_hints: &hints, ..without_effects(context) };
             let bind = if is_of_foreign_key { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
             let bound = bind(dml_of(&parsed)?, &context)?;
             if !is_of_foreign_key {
@@ -298,8 +312,9 @@ impl<'a> Analysis<'a> {
         let changes = IndexChanges { added: parts.filter_map(|part| part.index.clone()).collect(), hidden: Vec::new() };
         let mut outcome = Outcome::default();
         for sample in &query.samples {
-            let cost =
-                |context: PlanContext<'_>| what_if::cost(&sample.bound, sample.values.as_deref(), &changes, &context);
+            let cost = |context: PlanContext<'_>| {
+                what_if::cost(&sample.bound, sample.values.as_deref(), &changes, &without_effects(context))
+            };
             let plan = || self.runner.in_plan_context(&self.catalog, cost);
             let Some(costing) = self.runner.as_role(query.role, &sample.settings, plan)? else { return Ok(None) };
             outcome.cost += costing.cost / query.samples.len() as f64;

@@ -8,7 +8,7 @@ use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use crate::monitoring::statement_statistics::{Call, Shaped};
+use crate::monitoring::statement_statistics::Call;
 use crate::{Prepared, Session};
 
 /// The samples of one statement.
@@ -104,25 +104,27 @@ fn bytes_of(samples: &[Arc<Sample>]) -> usize {
     samples.iter().map(|sample| sample.bytes).sum()
 }
 
-/// The statement that a portal has run, and its values.
-pub(crate) type Execution = (Arc<Prepared>, Arc<[Datum]>);
+/// The statement that a portal has run if that is an EXECUTE, and the values.
+pub(crate) type Execution = (Option<Arc<Prepared>>, Arc<[Datum]>);
 
 impl Session {
     #[inline]
     pub(crate) fn execution_of(&self, portal: &str) -> Option<Execution> {
         let portal = self.portals.get(portal)?;
-        Some(
-            portal.executed.as_deref().cloned().unwrap_or_else(|| (portal.prepared.clone(), portal.parameters.clone())),
-        )
+        Some(match portal.executed.as_deref() {
+            Some((prepared, values)) => (Some(prepared.clone()), values.clone()),
+            None => (None, portal.parameters.clone()),
+        })
     }
 
-    /// Keeps an execution that has ended, if it had a plan and its statement lacks recent samples.
+    /// Keeps an execution that has ended, if it has used a table and its statement lacks recent samples.
     #[cold]
-    pub(crate) fn offer_sample(&self, shaped: &Shaped, execution: Option<Execution>, call: &Call) {
-        let is_planned = |(prepared, _): &Execution| prepared.has_plan() && prepared.text().len() <= MAX_SAMPLE_BYTES;
-        let (Some((prepared, values)), server) = (execution.filter(is_planned), &self.context.server) else { return };
-        let (key, taken_us) = ((call.role, call.database, shaped.id), (server.clock)());
-        if !server.samples.wants(key, taken_us) {
+    pub(crate) fn offer_sample(&self, counted: &Prepared, execution: Option<Execution>, call: &Call) {
+        let (Some((executed, values)), server) = (execution, &self.context.server) else { return };
+        let prepared = executed.as_deref().unwrap_or(counted);
+        let (key, taken_us) = ((call.role, call.database, counted.shaped().id), (server.clock)());
+        // A statement that has changed the role is counted for the new one, which must not get its values.
+        if !prepared.uses_tables_as(call.role) || !server.samples.wants(key, taken_us) {
             return;
         }
         let settings = self.context.settings.lock().for_replay();

@@ -37,8 +37,10 @@ impl Runner {
     pub(super) fn unneeded_indexes(&self, workload: &Workload) -> Result<Vec<UnneededIndex>> {
         let (catalog, mut found) = (self.context.catalog()?, Vec::new());
         for table in catalog.tables().filter(|table| !catalog.is_temporary(table.schema)) {
-            let secondary =
-                table.indexes.iter().filter(|index| index.valid && catalog.is_index_complete(table, index.oid));
+            let secondary = table
+                .indexes
+                .iter()
+                .filter(|index| index.valid && !index.has_stale_keys() && catalog.is_index_complete(table, index.oid));
             let all = table.primary_key.iter().map(|_| None).chain(secondary.cloned().map(Some));
             let all: Vec<TableIndex> = all.map(|index| TableIndex { table: table.clone(), index }).collect();
             let scans = |index: &Index| -> u64 {

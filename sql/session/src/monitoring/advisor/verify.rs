@@ -1,6 +1,6 @@
 //! [`Advisor`]: advice from outside any session, and its verification by building indexes and replaying statements.
 //!
-//! A statement is replayed in a session of its own role, in a read-only transaction, and only if it calls nothing volatile. Its rows
+//! A statement is replayed in a session of its own role, in a read-only transaction, and only if its text calls nothing volatile. Its rows
 //! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value.
 
 use std::sync::Arc;

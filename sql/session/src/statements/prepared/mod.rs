@@ -292,6 +292,12 @@ impl Prepared {
         self.dependencies.is_some()
     }
 
+    /// Whether it has been planned for a role, and reads or writes a table.
+    pub(crate) fn uses_tables_as(&self, role: u32) -> bool {
+        let plans = self.plans.lock();
+        plans.iter().any(|plan| plan.dependencies.environment.role == role && !plan.planned.tables.is_empty())
+    }
+
     /// Whether other statements of the same text may use it.
     pub(crate) fn may_be_shared(&self) -> bool {
         self.dependencies.as_ref().is_none_or(|dependencies| dependencies.may_be_shared())
