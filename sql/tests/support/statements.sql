@@ -724,6 +724,10 @@ SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)
 = The extensions cube and earthdistance
 SELECT '(1,2),(3,4)'::cube @> '(2,3)', earth_distance(ll_to_earth(48, 11), ll_to_earth(52, 13));
 
+= Hypothetical indexes (`hypopg`), and the index advisor
+CREATE EXTENSION hypopg; CREATE TABLE wished (a int); SELECT * FROM hypopg_create_index('CREATE INDEX ON wished (a)');
+SELECT definition, gain_ms FROM alluvium_missing_indexes;
+
 = Types of the extension vector
 SELECT '[1,2]'::vector <-> '[4,6]', '[1,2]'::halfvec <=> '[2,1]', '{1:2}/5'::sparsevec <#> '{1:3}/5', B'10' <~> B'11';
 
