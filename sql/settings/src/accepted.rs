@@ -22,6 +22,7 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("cpu_tuple_cost", REAL, "0.01"),
     accepted("cursor_tuple_fraction", REAL, "0.1"),
     accepted("default_statistics_target", integer(1, 10_000, Unit::None), "100"),
+    accepted("debug_parallel_query", Kind::Enum(&["off", "on", "regress"]), "off"),
     accepted("default_toast_compression", Kind::Enum(&["pglz", "lz4"]), "pglz"),
     accepted("effective_cache_size", integer(1, 2_147_483_647, Unit::Pages), "524288"),
     accepted("effective_io_concurrency", integer(0, 1_000, Unit::None), "1"),

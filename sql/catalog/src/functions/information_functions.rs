@@ -209,6 +209,10 @@ pub fn call(
             catalog.require_usage_of_name(caller, name)?;
             Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
         }
+        (F::ToRegtypemod, [Datum::Text(name)]) => {
+            let found = alluvium_types::text::type_by_name(name, context);
+            Ok(found.map_or(Datum::Null, |data_type| Datum::Int4(data_type.modifier)))
+        }
         (F::ToRegtype, [Datum::Text(name)]) => {
             let found = alluvium_types::text::type_by_name(name, context);
             Ok(found.map_or(Datum::Null, |data_type| Datum::Oid(data_type.declared_oid())))

@@ -57,9 +57,10 @@ impl Options {
                 "index_cleanup" if option.text().is_ok_and(|value| value.eq_ignore_ascii_case("auto")) => {}
                 "parallel" if option.text().is_ok_and(|workers| matches!(workers.parse(), Ok(0..=1024_u16))) => {}
                 "parallel" => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
-                "buffer_usage_limit" | "process_main" | "skip_database_stats" | "only_database_stats" => {
+                "process_main" | "only_database_stats" if option.boolean()? != (name == "process_main") => {
                     return Err(SqlError::unsupported(format!("{command} option \"{name}\"")));
                 }
+                "buffer_usage_limit" => return Err(SqlError::unsupported(format!("{command} option \"{name}\""))),
                 _ if option.boolean()? => enabled.push(name),
                 _ => enabled.retain(|other| *other != name),
             }

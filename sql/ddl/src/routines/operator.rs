@@ -216,20 +216,34 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, object: &ObjectAddress, actio
     work.put(Object::Operator(operator))
 }
 
-/// `SET (RESTRICT = …, JOIN = …)`. NONE removes an estimator.
+/// `SET (RESTRICT = …, …)`. NONE removes an estimator. The other hints can be set only once.
 pub(crate) fn set_estimators(work: &mut DdlTransaction<'_>, statement: &AlterOperator) -> Result<()> {
     let mut operator = Operator::clone(&*lock(work, &statement.operator, require_owner)?);
     for attribute in &statement.attributes {
         let (name, alone) = (attribute.name.name.as_str(), Attributes(std::slice::from_ref(attribute)));
-        if !matches!(name, "restrict" | "join") {
+        if !matches!(name, "restrict" | "join" | "commutator" | "negator" | "hashes" | "merges") {
             let fault = if ATTRIBUTES.contains(&name) { "cannot be changed" } else { "not recognized" };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("operator attribute \"{name}\" {fault}")));
         }
-        let is_none = alone.text(name)?.is_some_and(|value| value == "none");
+        let is_none = matches!(name, "restrict" | "join") && alone.text(name)?.is_some_and(|value| value == "none");
         let hints = if is_none { OperatorHints::default() } else { hints_of(work, &operator, &alone)? };
-        match name {
-            "restrict" => operator.hints.restrict = hints.restrict,
-            _ => operator.hints.join = hints.join,
+        let own = &mut operator.hints;
+        let replace = |own: &mut Option<(Oid, String)>, new| {
+            std::mem::replace(own, new).is_some_and(|old| Some(&old) != own.as_ref())
+        };
+        let was_other = match name {
+            "commutator" => replace(&mut own.commutator, hints.commutator),
+            "negator" => replace(&mut own.negator, hints.negator),
+            "hashes" => std::mem::replace(&mut own.hashes, hints.hashes) && !hints.hashes,
+            "merges" => std::mem::replace(&mut own.merges, hints.merges) && !hints.merges,
+            _ => {
+                *if name == "restrict" { &mut own.restrict } else { &mut own.join } = hints.restrict.max(hints.join);
+                false
+            }
+        };
+        if was_other {
+            let message = format!("operator attribute \"{name}\" cannot be changed if it has already been set");
+            return Err(invalid_definition(message));
         }
     }
     work.put(Object::Operator(operator))

@@ -154,10 +154,15 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
                 work.validate_domain(&old, None)?;
             }
         }
-        DomainAction::AddConstraint(constraint) => {
-            if matches!(constraint.kind, ConstraintKind::NotNull(_)) {
-                return Err(SqlError::unsupported("ALTER DOMAIN ADD NOT NULL").with_hint("Use SET NOT NULL."));
+        DomainAction::AddConstraint(constraint) if matches!(constraint.kind, ConstraintKind::NotNull(_)) => {
+            if constraint.name.is_some() || constraint.attributes != Default::default() {
+                let error = SqlError::unsupported("a name or an attribute in ALTER DOMAIN ADD NOT NULL");
+                return Err(error.with_hint("Use SET NOT NULL."));
             }
+            domain.not_null = true;
+            work.validate_domain(&old, None)?;
+        }
+        DomainAction::AddConstraint(constraint) => {
             add_constraints(work, domain, old.schema, &old.name, std::slice::from_ref(&**constraint))?;
             if let Some(check) = domain.checks.last().filter(|check| !check.not_valid) {
                 work.validate_domain(&old, Some(&check.expression))?;

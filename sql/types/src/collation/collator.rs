@@ -72,6 +72,11 @@ impl Collator {
         self.0.0.deterministic
     }
 
+    /// Whether ICU takes two texts for equal.
+    pub fn is_equal(&self, left: &str, right: &str) -> bool {
+        self.0.1.compare(left, right).is_eq()
+    }
+
     /// Bytes that sort as a text does; `None` for any other value. They are ICU's sort key, which has no zero byte. A deterministic
     /// collator appends a zero and the text.
     pub fn key(&self, value: &Datum) -> Option<Bytes> {

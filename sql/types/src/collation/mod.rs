@@ -5,6 +5,7 @@
 
 pub mod case;
 mod collator;
+pub mod like;
 pub mod locale;
 #[cfg(test)]
 mod tests;

@@ -104,6 +104,8 @@ pub enum PathStep {
     },
     Filter(PathExpr),
     Method(PathMethod),
+    /// `.decimal(precision[, scale])`, or `.time(precision)` and the like.
+    Precision(PathMethod, i64, Option<i64>),
     /// `.datetime(template)`.
     Template(String),
 }

@@ -375,6 +375,18 @@ impl Parser {
         })
     }
 
+    /// An integer between the parentheses of an item method.
+    fn method_argument(&mut self, is_signed: bool) -> Result<i64> {
+        let sign = if is_signed && !self.take("+") && self.take("-") { -1 } else { 1 };
+        if let Some(Token::Number(digits)) = self.next()
+            && let Ok(number) = digits.parse::<i64>()
+        {
+            return Ok(sign * number);
+        }
+        self.at -= 1;
+        Err(self.unexpected())
+    }
+
     fn step(&mut self) -> Result<Option<PathStep>> {
         if self.take("[") {
             if self.take("*") {
@@ -425,22 +437,22 @@ impl Parser {
                 if self.take(")") {
                     return Ok(Some(PathStep::Method(method)));
                 }
-                let step = match (method, self.next()) {
-                    (PathMethod::Datetime, Some(Token::String(template))) => PathStep::Template(template),
-                    (
-                        PathMethod::Decimal
-                        | PathMethod::Time
-                        | PathMethod::TimeTz
-                        | PathMethod::Timestamp
-                        | PathMethod::TimestampTz,
-                        Some(_),
-                    ) => {
-                        return Err(SqlError::unsupported(format!("an argument of jsonpath item method .{name}()")));
+                let step = match method {
+                    PathMethod::Decimal => {
+                        let precision = self.method_argument(true)?;
+                        let scale = self.take(",").then(|| self.method_argument(true)).transpose()?;
+                        PathStep::Precision(method, precision, scale)
                     }
-                    _ => {
-                        self.at -= 1;
-                        return Err(self.unexpected());
+                    PathMethod::Time | PathMethod::TimeTz | PathMethod::Timestamp | PathMethod::TimestampTz => {
+                        PathStep::Precision(method, self.method_argument(false)?, None)
                     }
+                    _ => match (method, self.next()) {
+                        (PathMethod::Datetime, Some(Token::String(template))) => PathStep::Template(template),
+                        _ => {
+                            self.at -= 1;
+                            return Err(self.unexpected());
+                        }
+                    },
                 };
                 self.expect(")")?;
                 Ok(Some(step))

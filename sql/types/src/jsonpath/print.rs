@@ -127,6 +127,8 @@ fn print_step(step: &PathStep, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         PathStep::Template(template) => {
             write!(out, ".datetime({})", Quoted(template))
         }
+        PathStep::Precision(method, precision, None) => write!(out, ".{}({precision})", method.name()),
+        PathStep::Precision(method, precision, Some(scale)) => write!(out, ".{}({precision},{scale})", method.name()),
         PathStep::Method(method) => write!(out, ".{}()", method.name()),
     }
 }

@@ -114,23 +114,24 @@ impl DdlTransaction<'_> {
         if let Some(key) = &table.primary_key {
             require_whole_key(table, "PRIMARY KEY", &key.columns)?;
         }
-        for index in table.indexes.iter().filter(|index| index.without_overlaps) {
-            let (period, equal) = index.columns.split_last().expect("a key has columns");
-            let mut parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
-            if parts.any(|part| part.source == KeySource::Column(period.column)) {
-                let name = &table.columns[period.column].name;
-                let message =
-                    format!("cannot match partition key to index on column \"{name}\" using non-equal operator \"&&\"");
+        for index in table.indexes.iter().filter(|index| index.is_exclusion()) {
+            // Rows that conflict meet in one partition only if `=` compares each column of the partition key.
+            let compared = || index.columns.iter().zip(&index.exclusion).filter(|(key, _)| key.expression().is_none());
+            let equal: Vec<usize> =
+                compared().filter(|(_, operator)| *operator == "=").map(|(key, _)| key.column).collect();
+            let parts = || table.inheritance.key.iter().flat_map(|key| &key.parts);
+            let splits = |column: usize| parts().any(|part| part.source == KeySource::Column(column));
+            if let Some((key, operator)) =
+                compared().find(|(key, _)| splits(key.column) && !equal.contains(&key.column))
+            {
+                let name = &table.columns[key.column].name;
+                let message = format!(
+                    "cannot match partition key to index on column \"{name}\" using non-equal operator \"{operator}\""
+                );
                 return error(SqlState::FEATURE_NOT_SUPPORTED, message);
             }
-            let columns: Vec<usize> = equal.iter().map(|key| key.column).collect();
-            require_whole_key(table, if index.primary { "PRIMARY KEY" } else { "UNIQUE" }, &columns)?;
-        }
-        if table.indexes.iter().any(|index| index.is_exclusion() && !index.without_overlaps) {
-            return error(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "exclusion constraints are not supported on partitioned tables",
-            );
+            let key_kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
+            require_whole_key(table, if index.without_overlaps { key_kind } else { "EXCLUDE" }, &equal)?;
         }
         for index in table.indexes.iter().filter(|index| index.unique || index.deferral.is_deferrable()) {
             // Values that are equal under a nondeterministic collation meet in one partition only if the key has it too.

@@ -55,7 +55,7 @@ fn shape(index: &TableIndex) -> Result<String> {
             method,
             nulls,
             index.unique(),
-            index.is_exclusion(),
+            definition.map_or(&[][..], |index| &index.exclusion[..]),
             index.deferral(),
             definition.is_none_or(|index| index.is_complete())
         )

@@ -8,7 +8,7 @@ use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::collation::{Rule, case, key_type};
 use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
 use alluvium_types::functions::strings::collation::{
-    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
+    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LIKE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
 use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
 use alluvium_types::{BaseType, DataType, Datum};
@@ -320,6 +320,9 @@ impl<'a> Pass<'a> {
                     args.push(text(rules));
                 }
             }
+            Some(CollationUse::Match(_)) if let Some(like) = self.nondeterministic_match(function, args, &input) => {
+                *scalar = like
+            }
             Some(CollationUse::Match(_)) if let Some(like) = self.caseless_match(function, args, &input) => {
                 *scalar = like
             }
@@ -373,6 +376,25 @@ impl<'a> Pass<'a> {
         } else if self.rules(input).nondeterministic().is_some() {
             refuse(operand, &NONDETERMINISTIC, operation);
         }
+    }
+
+    /// LIKE of text under a nondeterministic collation.
+    fn nondeterministic_match(
+        &mut self,
+        function: &FunctionRef,
+        args: &[Scalar],
+        input: &Derivation,
+    ) -> Option<Scalar> {
+        let intrinsic = function.intrinsic().filter(|found| matches!(found, Intrinsic::Like | Intrinsic::NotLike))?;
+        if input.conflict().is_some() || function.args().contains(&DataType::CITEXT) {
+            return None;
+        }
+        let rule = Rule::Text(self.rules(input).nondeterministic()?.clone());
+        let name = input.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
+        let mut args = args.to_vec();
+        args.push(Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA });
+        let like = Scalar::Call { function: FunctionRef::builtin(&LIKE), args, data_type: DataType::BOOL };
+        Some(if intrinsic == Intrinsic::Like { like } else { Scalar::Not(Box::new(like)) })
     }
 
     /// ILIKE as LIKE of lower case, where the collation pairs other letters than Unicode does.

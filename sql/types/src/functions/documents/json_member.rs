@@ -131,6 +131,13 @@ pub fn member_function() -> FunctionRef {
 pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("json_populate_record", &[ELEMENT, T::JSON], ELEMENT, populate_record).nullable(),
     typed("jsonb_populate_record", &[ELEMENT, T::JSONB], ELEMENT, populate_record).nullable(),
+    typed("jsonb_populate_record_valid", &[ELEMENT, T::JSONB], T::BOOL, |context, args, types| {
+        match populate_record(context, args, types) {
+            Err(error) if !["22", "23"].iter().any(|class| error.code().starts_with(class)) => Err(error),
+            populated => Ok(Datum::Bool(populated.is_ok())),
+        }
+    })
+    .nullable(),
 ];
 
 /// The functions that make a row of each object in an array.

@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::pattern::ASCII_MARK;
-use crate::collation::{Rule, case, map_elements, plain};
+use crate::collation::{Rule, case, like, map_elements, plain};
 use crate::functions::extensions::EXTENSIONS;
 use crate::functions::framework::define::{scalar, string, typed, unexpected};
 use crate::functions::{
@@ -30,6 +30,13 @@ pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation
     let message = format!("nondeterministic collations are not supported for {}", string(&args[1])?);
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 });
+
+/// LIKE under the nondeterministic rule of the third argument.
+pub static LIKE: ScalarFunction =
+    scalar("like", &[T::TEXT, T::TEXT, T::BYTEA], T::BOOL, |_, args| match Rule::of(&args[2]) {
+        Some(Rule::Text(collator)) => like::matches(collator, string(&args[0])?, string(&args[1])?).map(Datum::Bool),
+        _ => Err(unexpected(&args[2])),
+    });
 
 /// The pattern of a regular expression, or an array of them, under a collation that knows only ASCII characters.
 pub static ASCII_PATTERN: ScalarFunction = scalar("ascii pattern", &[ANY], ANY, |_, args| Ok(marked(&args[0])));

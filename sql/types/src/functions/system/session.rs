@@ -138,6 +138,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgSequenceLastValue, &[T::REGCLASS], T::INT8).volatile(),
     session(F::ToRegclass, &[T::TEXT], T::REGCLASS),
     session(F::ToRegtype, &[T::TEXT], T::REGTYPE),
+    session(F::ToRegtypemod, &[T::TEXT], T::INT4),
     session(F::ToRegnamespace, &[T::TEXT], T::REGNAMESPACE),
     session(F::ToRegrole, &[T::TEXT], T::REGROLE),
     session(F::ToRegproc, &[T::TEXT], T::REGPROC),

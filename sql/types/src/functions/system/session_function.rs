@@ -248,6 +248,7 @@ session_functions! {
     ToRegproc "to_regproc",
     ToRegrole "to_regrole",
     ToRegtype "to_regtype",
+    ToRegtypemod "to_regtypemod",
     TxidCurrent "txid_current",
     TxidCurrentIfAssigned "txid_current_if_assigned",
     User "user",

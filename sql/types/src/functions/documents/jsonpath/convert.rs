@@ -56,3 +56,35 @@ pub(super) fn convert(method: PathMethod, item: &Item<'_>, zone: Option<&EvalCon
         _ => Moment::by_method(moment_text(item, method)?, method, zone).map(Item::Moment),
     }
 }
+
+/// The result of a method, fitted to the precision and the scale that are its arguments.
+pub(super) fn rounded(
+    method: PathMethod,
+    item: &Item<'_>,
+    precision: i64,
+    scale: Option<i64>,
+) -> Result<Item<'static>> {
+    let name = method.name();
+    let argument = |value: i64, what: &str, state: SqlState| {
+        let message = || format!("{what} of jsonpath item method .{name}() is out of range for type integer");
+        i32::try_from(value).map_err(|_| SqlError::new(state, message()))
+    };
+    let digits = match item {
+        Item::Moment(moment) => {
+            return Ok(Item::Moment(moment.rounded(argument(precision, "time precision", SqlState::new("22031"))?)?));
+        }
+        Item::Number(digits) => digits,
+        _ => return Err(SqlError::internal("an item method with a precision has given neither a number nor a time")),
+    };
+    let state = SqlState::NON_NUMERIC_SQL_JSON_ITEM;
+    let (precision, scale) = (argument(precision, "precision", state)?, argument(scale.unwrap_or(0), "scale", state)?);
+    for (what, value, least) in [("precision", precision, 1), ("scale", scale, -1000)] {
+        if !(least..=1000).contains(&value) {
+            let message = format!("NUMERIC {what} {value} must be between {least} and 1000");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    }
+    let fitted = Numeric::parse(digits)?.apply_modifier(Numeric::modifier(precision, scale));
+    let message = || format!("argument \"{digits}\" of jsonpath item method .{name}() is invalid for type numeric");
+    fitted.map(|number| Item::number(&number)).map_err(|_| SqlError::new(state, message()))
+}

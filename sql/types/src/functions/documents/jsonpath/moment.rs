@@ -24,6 +24,12 @@ pub(super) struct Moment {
 const TYPES: [T; 5] = [T::DATE, T::TIME, T::TIMETZ, T::TIMESTAMP, T::TIMESTAMPTZ];
 
 impl Moment {
+    /// With at most this many fractional digits of a second.
+    pub fn rounded(&self, digits: i32) -> Result<Self> {
+        let data_type = self.data_type().with_modifier(digits.min(6));
+        Ok(Self { value: crate::cast::apply_modifier(self.value.clone(), data_type, true)?, east: self.east })
+    }
+
     /// The position of its type in `TYPES`, and its number.
     fn parts(&self) -> (usize, i64) {
         match self.value {

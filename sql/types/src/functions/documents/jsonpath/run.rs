@@ -262,6 +262,12 @@ impl<'a> Run<'a> {
                 let moment = Moment::by_template(moment_text(item, PathMethod::Datetime)?, template)?;
                 self.steps(&Item::Moment(moment), rest, place, found)
             }
+            (PathStep::Precision(method, precision, scale), item) => {
+                let values = self.method(*method, item, lenient)?;
+                values.iter().try_for_each(|value| {
+                    self.steps(&super::convert::rounded(*method, value, *precision, *scale)?, rest, place, found)
+                })
+            }
             (PathStep::Method(method), item) => {
                 let values = self.method(*method, item, lenient)?;
                 values.iter().try_for_each(|value| self.steps(value, rest, place, found))
