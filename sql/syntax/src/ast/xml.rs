@@ -19,8 +19,8 @@ pub enum XmlFunction {
     Instruction(Ident),
     /// `XMLROOT(value, VERSION version [, STANDALONE …])`. The version NO VALUE is a null, and STANDALONE NO VALUE is `Some(None)`.
     Root { standalone: Option<Option<bool>> },
-    /// `XMLSERIALIZE({DOCUMENT | CONTENT} value AS type)`.
-    Serialize { is_document: bool, to: TypeName },
+    /// `XMLSERIALIZE({DOCUMENT | CONTENT} value AS type [[NO] INDENT])`.
+    Serialize { is_document: bool, to: TypeName, indents: bool },
     /// `XMLTABLE(XMLNAMESPACES(named), path PASSING document COLUMNS …)`.
     Table(Vec<XmlColumn>),
 }

@@ -33,8 +33,8 @@ impl Print for XmlCall {
                     Some(Some(false)) => ", STANDALONE NO",
                 })
             }
-            XmlFunction::Serialize { is_document, to } => {
-                out.text(shape(is_document)).list(&self.args).text(" AS ").node(to)
+            XmlFunction::Serialize { is_document, to, indents } => {
+                out.text(shape(is_document)).list(&self.args).text(" AS ").node(to).text_if(*indents, " INDENT")
             }
             XmlFunction::Table(columns) => {
                 if !self.named.is_empty() {

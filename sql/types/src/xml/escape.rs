@@ -19,6 +19,8 @@ pub(super) enum Place {
     Value,
     /// A text node within an element that XPath has found.
     Node,
+    /// The argument of `xmltext`.
+    Text,
     /// An attribute's value, in ASCII.
     Attribute,
 }
@@ -38,6 +40,7 @@ pub(super) fn append(out: &mut String, text: &str) -> Result<()> {
 pub(super) fn escape(text: &str, place: Place, out: &mut String) -> Result<()> {
     let is_special = |c: char| {
         matches!(c, '&' | '<' | '>' | '\r')
+            || place == Place::Text && c == '"'
             || place == Place::Attribute && (matches!(c, '"' | '\n' | '\t') || !c.is_ascii())
     };
     let mut start = 0;

@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::declaration::{Concatenation, Declaration};
 use super::escape::{Place, append, escape, write_value};
+use super::indent::indent;
 use super::reader::{self, Shape};
 use super::{datum, functions, text};
 use crate::functions::framework::define::{boolean, int4, string, typed};
@@ -25,7 +26,7 @@ pub enum Form {
     Instruction,
     /// A value, its version, and perhaps STANDALONE, which is NULL for NO VALUE.
     Root,
-    /// A value, and whether it must be a document.
+    /// A value, whether it must be a document, and INDENT.
     Serialize,
     /// A value.
     IsDocument,
@@ -59,6 +60,9 @@ static FUNCTIONS: [[ScalarFunction; 2]; 10] = [
     both("XMLSERIALIZE", true, |_, args, _| {
         if boolean(&args[1])? && !reader::is_well_formed(text(&args[0])?, Shape::Document)? {
             return Err(SqlError::new(SqlState::new("2200L"), "not an XML document"));
+        }
+        if boolean(&args[2])? {
+            return indent(text(&args[0])?, Shape::document_if(boolean(&args[1])?)).map(Datum::text);
         }
         Ok(Datum::text(text(&args[0])?))
     }),

@@ -25,6 +25,11 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = &[
         }
         datum(&format!("<!--{comment}-->"))
     }),
+    scalar("xmltext", &[T::TEXT], X, |_, args| {
+        let mut out = String::new();
+        escape(string(&args[0])?, Place::Text, &mut out)?;
+        datum(&out)
+    }),
     scalar("xmlconcat2", &[X, X], X, |_, args| forms::concatenate(args)).nullable(),
     scalar("xml_is_well_formed", &[T::TEXT], T::BOOL, |context, args| test(args, shape_of(context))).stable(),
     scalar("xml_is_well_formed_content", &[T::TEXT], T::BOOL, |_, args| test(args, Shape::Content)),

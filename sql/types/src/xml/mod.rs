@@ -12,6 +12,7 @@ mod declaration;
 mod escape;
 mod forms;
 mod functions;
+mod indent;
 mod path;
 mod reader;
 mod table;

@@ -48,10 +48,15 @@ pub(super) enum Event<'a> {
     Cdata(&'a str),
     Comment(&'a str),
     Instruction(&'a str, &'a str),
+    /// The declaration of the document type, as it is written.
+    Doctype(&'a str),
 }
 
 /// 2200M or 2200N unless a text is well-formed. Namespaces are not checked.
 pub(super) fn check(text: &str, shape: Shape) -> Result<()> {
+    if shape == Shape::Content && Declaration::split(text).is_none() {
+        return Err(SqlError::new(INVALID_CONTENT, "invalid XML content: invalid XML declaration"));
+    }
     read(text, shape, &mut |_| Ok(())).map_err(|error| match shape {
         Shape::Document => restate(error, INVALID_DOCUMENT, "invalid XML document"),
         Shape::Content => restate(error, INVALID_CONTENT, "invalid XML content"),
@@ -131,7 +136,7 @@ impl Reader<'_> {
     /// Reads balanced markup. Returns the number of its elements.
     fn tokens(&mut self, tokens: Tokenizer<'_>) -> Result<usize> {
         let (mut open, mut attributes) = (Vec::<Name<'_>>::new(), Vec::new());
-        let (mut elements, mut is_in_dtd) = (0, false);
+        let (whole, mut elements, mut dtd_start) = (tokens.stream().span().as_str(), 0, None::<usize>);
         for token in tokens {
             supervision::poll()?;
             match token.map_err(malformed)? {
@@ -139,16 +144,21 @@ impl Reader<'_> {
                 Token::ProcessingInstruction { target, .. } if target.eq_ignore_ascii_case("xml") => {
                     return Err(malformed("misplaced XML declaration"));
                 }
-                Token::ProcessingInstruction { .. } | Token::Comment { .. } if is_in_dtd => {}
+                Token::ProcessingInstruction { .. } | Token::Comment { .. } if dtd_start.is_some() => {}
                 Token::ProcessingInstruction { target, content, .. } => {
                     (self.sink)(Event::Instruction(&target, content.map_or("", |content| content.as_str())))?;
                 }
                 Token::Comment { text, .. } => (self.sink)(Event::Comment(&text))?,
-                Token::DtdStart { external_id, .. } => {
-                    (is_in_dtd, self.has_external_dtd) = (true, external_id.is_some())
+                Token::DtdStart { external_id, span, .. } => {
+                    (dtd_start, self.has_external_dtd) = (Some(span.start()), external_id.is_some());
                 }
-                Token::EmptyDtd { external_id, .. } => self.has_external_dtd = external_id.is_some(),
-                Token::DtdEnd { .. } => is_in_dtd = false,
+                Token::EmptyDtd { external_id, span, .. } => {
+                    self.has_external_dtd = external_id.is_some();
+                    (self.sink)(Event::Doctype(span.as_str()))?;
+                }
+                Token::DtdEnd { span } => {
+                    (self.sink)(Event::Doctype(&whole[dtd_start.take().unwrap_or(span.start())..span.end()]))?;
+                }
                 Token::EntityDeclaration { name, definition, span } => {
                     let is_parameter = span["<!ENTITY".len()..].trim_start().starts_with('%');
                     if !is_parameter {

@@ -52,8 +52,8 @@ impl Binder<'_> {
                 args.extend(standalone.map(|value| value.map_or(Scalar::null(DataType::BOOL), Scalar::bool)));
                 Form::Root
             }
-            XmlFunction::Serialize { is_document, to } => {
-                args.push(Scalar::bool(*is_document));
+            XmlFunction::Serialize { is_document, to, indents } => {
+                args.extend([Scalar::bool(*is_document), Scalar::bool(*indents)]);
                 let (text, to) = (self.xml_form(Form::Serialize, args, DataType::TEXT), self.data_type(to)?);
                 let value = self.try_coerce(text, to.bare(), Context::Implicit)?.ok_or_else(|| {
                     let message = format!("cannot cast XMLSERIALIZE result to {}", to.name(&self.context.eval));

@@ -65,15 +65,8 @@ impl Parser<'_> {
                 args.push(self.expr()?);
                 self.expect(Kw::As)?;
                 let to = self.simple_type_name()?;
-                if self.at(Kw::Indent) {
-                    return Err(self.error(
-                        self.pos(),
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        "XMLSERIALIZE with INDENT is not supported",
-                    ));
-                }
-                self.eat([Kw::No, Kw::Indent]);
-                XmlFunction::Serialize { is_document, to }
+                let indents = !self.eat([Kw::No, Kw::Indent]) && self.eat(Kw::Indent);
+                XmlFunction::Serialize { is_document, to, indents }
             }
             _ => {
                 if self.at_offset(1, Tk::LParen) && self.eat(Kw::Xmlnamespaces) {
