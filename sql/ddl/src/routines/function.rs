@@ -39,7 +39,13 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         (None, Some(body)) => function.body = Some(define_body(work, &function, body)?),
     }
     check_pseudo_types(&function)?;
-    if work.context.eval.session.setting("standard_conforming_strings").is_ok_and(|value| value == "off")
+    if work
+        .context
+        .eval
+        .session
+        .system_information()
+        .setting("standard_conforming_strings")
+        .is_ok_and(|value| value == "off")
         && alluvium_syntax::with_escape_strings(&function.source).is_some()
     {
         let message =
@@ -145,6 +151,10 @@ fn apply_options(work: &DdlTransaction<'_>, function: &mut Function, options: &[
             Parallel(mode) => function.parallel = parallel_mode(&mode.name)?,
             Setting(clause) => crate::databases::stored_settings::change(work, &mut function.settings, clause)?,
         }
+    }
+    // The setting would not reach the body, which is parsed once for all sessions.
+    if function.settings.iter().any(|(name, value)| name == "standard_conforming_strings" && value != "on") {
+        return Err(SqlError::unsupported("a routine with standard_conforming_strings = off"));
     }
     Ok(())
 }

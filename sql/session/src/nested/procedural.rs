@@ -202,7 +202,7 @@ impl Nested<'_> {
         let declaration = Declaration::inline();
         let (signature, types) =
             (declaration.name.clone(), Types { parameters: Vec::new(), result: DataType::VOID, collation: None });
-        let instance = Program::parse(&self.context.conforming(&code.body), declaration)
+        let instance = Program::parse(&self.runner.context.conforming(&code.body), declaration)
             .and_then(|program| Instance::new(Arc::new(program), signature, 0, types, self))
             .map_err(|error| in_source(error, source))?;
         Arc::new(instance).call(self, Call::default(), &mut |_| Ok(())).map(drop)

@@ -88,7 +88,10 @@ fn permitted_role(subscription: &Subscription, row: &DdlRow, catalog: &Catalog) 
 }
 
 fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
-    let parsed = alluvium_syntax::parse(&row.statement)?;
+    let is_nonconforming = row.settings.get("standard_conforming_strings").is_some_and(|value| value == "off");
+    let converted = is_nonconforming.then(|| alluvium_syntax::with_escape_strings(&row.statement)).flatten();
+    let text = converted.as_deref().unwrap_or(&row.statement);
+    let parsed = alluvium_syntax::parse(text)?;
     let unexpected = || violation("expected one DDL statement of a kind that is published");
     let mut statement = match &parsed[..] {
         [ParsedStatement { ast: Statement::Ddl(ddl), .. }] if alluvium_ddl::is_replicable(ddl) => Ddl::clone(ddl),
@@ -106,7 +109,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
             require_owner(runner, role, &insert.target.relation.name)?;
             return as_at_source(runner, role, row, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
-                let (prepared, values) = (runner.prepare_private(&row.statement, &[])?, Row::new());
+                let (prepared, values) = (runner.prepare_private(text, &[])?, Row::new());
                 let plan = runner.locked_plan(&prepared, &values)?;
                 runner.start(&plan, values.into(), runner.context.eval_context(), u32::MAX).map(drop)
             });
@@ -120,7 +123,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     if let Ddl::CreateTableAs(create) = &mut statement {
         create.with_data &= create.materialized;
     }
-    as_at_source(runner, role, row, || runner.execute_ddl(&statement, &row.statement, None).map(drop))
+    as_at_source(runner, role, row, || runner.execute_ddl(&statement, text, None).map(drop))
 }
 
 /// 42501 unless a role could have rewritten a table. Every role of PostgreSQL can send statements, and these pass triggers and foreign keys.
