@@ -84,7 +84,8 @@ pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<Opening, OpeningError> {
     // A client asks for SSL once and for GSS once; more is mischief.
     for _ in 0..4 {
-        if !fill(stream, input, 4).await? {
+        // A driver that is closed while it connects sends Terminate first, and expects no answer.
+        if !fill(stream, input, 4).await? || input.starts_with(b"X\0\0\0") {
             return Ok(Opening::Closed);
         }
         let length = u32::from_be_bytes([input[0], input[1], input[2], input[3]]) as usize;
