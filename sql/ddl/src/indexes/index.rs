@@ -161,6 +161,9 @@ pub(crate) fn operator_class(class: &str, data_type: DataType, eval: &EvalContex
         "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
         _ if EXTENSIONS.iter().flat_map(|extension| extension.operator_classes).any(fits) => Ok(Some(class.to_owned())),
         "range_ops" if data_type.category() == alluvium_types::Category::Range => Ok(None),
+        "inet_ops" | "cidr_ops" if !data_type.array && matches!(data_type.base, BaseType::Inet | BaseType::Cidr) => {
+            Ok(None)
+        }
         "array_ops" if data_type.array => Ok(None),
         "enum_ops" if data_type.is_enum() => Ok(None),
         _ => {
