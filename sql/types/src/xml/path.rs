@@ -16,6 +16,8 @@ use xpath_eval::{
 
 use super::tree::{Tree, XML_NAMESPACE};
 
+/// The longest expression. The library parses it without a poll.
+pub(super) const MAX_BYTES: usize = 1 << 20;
 /// The deepest nesting of parentheses and brackets in an expression.
 pub(super) const MAX_NESTING: usize = 100;
 /// The most characters of an expression that are outside of literals and neither letters nor digits. Each operator has one,
@@ -72,6 +74,10 @@ fn or_unwind<T>(result: Result<T>) -> T {
 
 /// Bounds the recursion of the library's parser and evaluator.
 fn check_size(text: &str) -> Result<()> {
+    let too_complex = || SqlError::new(SqlState::new("54001"), "XPath expression is too complex");
+    if text.len() > MAX_BYTES {
+        return Err(too_complex());
+    }
     let (mut quote, mut separators, mut nesting, mut deepest) = (None, 0, 0usize, 0);
     for c in text.chars() {
         match (quote, c) {
@@ -85,7 +91,7 @@ fn check_size(text: &str) -> Result<()> {
         deepest = deepest.max(nesting);
     }
     if deepest > MAX_NESTING || separators > MAX_SEPARATORS {
-        return Err(SqlError::new(SqlState::new("54001"), "XPath expression is too complex"));
+        return Err(too_complex());
     }
     stack::room_for(4 * deepest + separators)
 }

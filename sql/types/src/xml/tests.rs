@@ -4,7 +4,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::{stack, supervision};
 use proptest::prelude::*;
 
-use super::path::{MAX_NESTING, MAX_SEPARATORS, MAX_TRANSLATED, Node, Path, Prefixes};
+use super::path::{MAX_BYTES, MAX_NESTING, MAX_SEPARATORS, MAX_TRANSLATED, Node, Path, Prefixes};
 use super::reader::{MAX_DEPTH, check};
 use super::tree::Tree;
 use super::*;
@@ -58,7 +58,9 @@ fn external_entities_are_empty() {
 #[test]
 fn expressions_are_bounded() {
     on_statement_stack(|| {
-        let cases: [(fn(usize) -> String, usize, &str); 5] = [
+        type Case = (fn(usize) -> String, usize, &'static str);
+        let cases: [Case; 6] = [
+            (|n| "a".repeat(n), MAX_BYTES, "54001"),
             (|n| format!("{}1{}", "(".repeat(n), ")".repeat(n)), MAX_NESTING, "54001"),
             (|n| format!("{}1{}", "/a[".repeat(n), "]".repeat(n)), MAX_NESTING, "54001"),
             (|n| format!("{}1", "-".repeat(n)), MAX_SEPARATORS, "54001"),
