@@ -299,7 +299,7 @@ fn comment_class(name: &str) -> Option<Oid> {
 
 pub(crate) struct Call<'a> {
     pub catalog: &'a Catalog,
-    search_path: &'a [String],
+    pub search_path: &'a [String],
     pub caller: Oid,
 }
 

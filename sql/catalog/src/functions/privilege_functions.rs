@@ -8,6 +8,7 @@ use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use alluvium_types::{DataType, Datum, text};
 
 use super::information_functions::Call;
+use crate::persistence::large_object::Metadata;
 use crate::security::acl::{Acl, Privileges, Securable};
 use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
 use crate::{Catalog, Database, Grant, Oid, Privilege, Relation};
@@ -25,6 +26,25 @@ const RESTRICTED_FUNCTIONS: &[&str] = &[
 struct Asked {
     privilege: Privilege,
     with_option: bool,
+}
+
+impl Catalog {
+    /// `has_largeobject_privilege` for the metadata of an object; `None` if it does not exist. `role` is a name or an OID.
+    pub fn has_large_object_privilege(
+        &self,
+        role: &Datum,
+        found: Option<&Metadata>,
+        privileges: &str,
+    ) -> Result<Option<bool>> {
+        let (kind, call) = (Securable::LargeObject, Call { catalog: self, search_path: &[], caller: 0 });
+        let (role, asked) = (call.role(role)?, asked(kind, privileges)?);
+        Ok(found.map(|found| {
+            asked.iter().any(|asked| match asked.with_option {
+                true => self.has_option(role, kind, found.owner, &found.privileges, asked),
+                false => found.allows(self, role, asked.privilege),
+            })
+        }))
+    }
 }
 
 impl Call<'_> {

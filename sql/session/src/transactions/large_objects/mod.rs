@@ -105,6 +105,12 @@ impl Call<'_> {
                 self.tell(*number)
             }
             (F::LoTell | F::LoTell64, [Int4(number)]) => self.tell(*number),
+            (F::HasLargeobjectPrivilege, [role @ .., Datum::Oid(oid), Datum::Text(privileges)]) => {
+                self.has_privilege(role.first().unwrap_or(&Datum::Oid(context.role())), *oid, privileges)
+            }
+            (F::LoImport | F::LoExport, _) if !context.catalog()?.is_superuser(context.role()) => {
+                Err(denied("function", self.function.name()))
+            }
             (F::LoImport | F::LoExport, _) => Err(SqlError::unsupported(format!("server-side {}()", self.function))
                 .with_hint("Use the client's functions, such as \\lo_import and \\lo_export of psql.")),
             _ => Err(SqlError::internal(format!("{}() has arguments of other types", self.function))),
@@ -140,6 +146,18 @@ impl Call<'_> {
             false => allows(found),
         };
         if is_allowed { Ok(()) } else { Err(denied("large object", &oid.to_string())) }
+    }
+
+    /// `has_largeobject_privilege`: NULL for an object that does not exist.
+    fn has_privilege(&self, role: &Datum, oid: Oid, privileges: &str) -> Result<Datum> {
+        let (statement, catalog) = (self.callers_view()?, self.runner.context.catalog()?);
+        let found = match catalog.large_objects() {
+            None => None,
+            Some(tree) if statement.reads_history() => Metadata::newest(&*self.runner.context.server.store, tree, oid)?,
+            Some(tree) => LargeObjects { statement: &statement, tree }.find(oid)?,
+        };
+        let answer = catalog.has_large_object_privilege(role, found.as_ref(), privileges)?;
+        Ok(answer.map_or(Datum::Null, |has| Datum::Bool(has || self.is_unchecked())))
     }
 
     /// Begins a statement that sees the newest commits, and those of the last holders of the transaction's locks. A read-only

@@ -25,6 +25,9 @@ pub(crate) static FUNCTIONS: &[ScalarFunction] = &[
     session(F::LoImport, &[T::TEXT], T::OID).volatile(),
     session(F::LoImport, &[T::TEXT, T::OID], T::OID).volatile(),
     session(F::LoExport, &[T::OID, T::TEXT], T::INT4).volatile(),
+    session(F::HasLargeobjectPrivilege, &[T::NAME, T::OID, T::TEXT], T::BOOL),
+    session(F::HasLargeobjectPrivilege, &[T::OID, T::TEXT], T::BOOL),
+    session(F::HasLargeobjectPrivilege, &[T::OID, T::OID, T::TEXT], T::BOOL),
 ];
 
 /// Whether a function is one of these.

@@ -44,6 +44,7 @@ session_functions! {
     HasDatabasePrivilege "has_database_privilege",
     HasFunctionPrivilege "has_function_privilege",
     HasLanguagePrivilege "has_language_privilege",
+    HasLargeobjectPrivilege "has_largeobject_privilege",
     HasParameterPrivilege "has_parameter_privilege",
     HasSchemaPrivilege "has_schema_privilege",
     HasSequencePrivilege "has_sequence_privilege",
