@@ -44,7 +44,7 @@ const MAX_PAUSES: u32 = 300;
 /// One execution of a statement: the mean of its samples' quickest runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Measurement {
-    /// The time without the waits for pages, which depend on the size of the cache.
+    /// The time without the waits for pages, which depend on the size of the cache. For the row engine, at most its CPU time.
     pub ms: f64,
     /// The pages that the row engine has used.
     pub pages: f64,
@@ -81,13 +81,20 @@ pub struct Advisor {
     running: Mutex<Option<(Arc<Interrupt>, i64)>>,
     is_stopped: AtomicBool,
     pauses: AtomicU32,
+    thread_cpu_us: Option<fn() -> i64>,
 }
 
 impl Advisor {
     /// 3D000 for an unknown database. May wait for pages.
     pub fn new(server: Arc<Server>, database: &str) -> Result<Self> {
         let database = server.database_oid(database)?;
-        Ok(Self { server, database, running: Mutex::default(), is_stopped: false.into(), pauses: 0.into() })
+        let (running, is_stopped, pauses) = Default::default();
+        Ok(Self { server, database, running, is_stopped, pauses, thread_cpu_us: None })
+    }
+
+    /// The same with a clock of the calling thread's CPU time, which other work on the machine does not advance.
+    pub fn with_thread_clock(self, thread_cpu_us: fn() -> i64) -> Self {
+        Self { thread_cpu_us: Some(thread_cpu_us), ..self }
     }
 
     /// Ends a step that is beyond its time.
@@ -231,20 +238,27 @@ impl Advisor {
             runner.prepare(parse_sample(&sample.text)?, &hinted_types(&sample.types, &context.eval_context())?)?;
         let values: Arc<[Datum]> = parse_values(values, &prepared.parameters, &context.eval_context())?.into();
         let plan = runner.locked_plan(&prepared, &values)?;
+        let mut parts = Vec::new();
+        plan.planned.plan.for_each_node(&mut |plan| {
+            if let Node::Columnar { part, .. } = &plan.node {
+                parts.push(part.clone());
+            }
+        });
+        // The columnar engine has threads of its own.
+        let cpu_us = || self.thread_cpu_us.filter(|_| parts.is_empty()).map(|clock| clock());
         let run = || -> Result<Measurement> {
+            let cpu_before_us = cpu_us();
             let (began_us, reads_before, mut row) = (clock(), store.page_reads(), Row::new());
             let mut source = runner.start(&plan, values.clone(), context.eval_context(), u32::MAX)?;
             while source.next(&mut row)? {}
             let reads = store.page_reads() - reads_before;
-            let ms = (clock() - began_us - reads.wait_us.cast_signed()).max(0) as f64 / 1e3;
+            let own_us = (clock() - began_us - reads.wait_us.cast_signed()).max(0);
+            let ms = cpu_us().zip(cpu_before_us).map_or(own_us, |(now, before)| own_us.min(now - before)) as f64 / 1e3;
             Ok(Measurement { ms, pages: reads.pages.iter().sum::<u64>() as f64 })
         };
         let mut best = run()?;
         for _ in 0..MAX_SAMPLE_PAUSES {
-            let mut is_ready = true;
-            plan.planned.plan.for_each_node(&mut |plan| {
-                is_ready &= !matches!(&plan.node, Node::Columnar { part, .. } if !part.is_ready());
-            });
+            let is_ready = parts.iter().all(|part| part.is_ready());
             if is_ready || self.pauses.fetch_add(1, Ordering::Relaxed) >= MAX_PAUSES {
                 break;
             }
