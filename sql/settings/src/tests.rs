@@ -42,7 +42,7 @@ fn bad_values_and_names_are_refused() {
         ("statement_timeout", "5 parsecs", "22023"),
         ("jit", "maybe", "22023"),
         ("client_encoding", "EBCDIC", "22023"),
-        ("client_encoding", "EUC_TW", "0A000"),
+        ("client_encoding", "MULE_INTERNAL", "0A000"),
         ("synchronous_commit", "remote_apply", "0A000"),
         ("timezone", "Mars/Olympus", "22023"),
         ("datestyle", "mdy, dmy", "22023"),

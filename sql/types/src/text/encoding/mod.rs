@@ -27,6 +27,8 @@ enum Mapping {
     /// The characters of the bytes from 128 on, and the reverse.
     SingleByte(Vec<Option<char>>, HashMap<char, u8>),
     Multibyte(&'static Multibyte),
+    /// An encoding without a table here. Any other character is refused with 0A000.
+    Ascii,
 }
 
 static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
@@ -47,7 +49,8 @@ static TABLES: LazyLock<Vec<Table>> = LazyLock::new(|| {
         Table { name, mapping: Mapping::SingleByte(characters, bytes) }
     });
     let others = multibyte::ALL.iter().map(|of| Table { name: of.name, mapping: Mapping::Multibyte(of) });
-    single_byte.chain(others).collect()
+    let unmapped = ["EUC_TW", "EUC_JIS_2004", "SHIFT_JIS_2004", "JOHAB"];
+    single_byte.chain(others).chain(unmapped.map(|name| Table { name, mapping: Mapping::Ascii })).collect()
 });
 
 /// The bytes between two checks for an interrupt.
@@ -59,6 +62,7 @@ impl Table {
         let (character, length) = match (bytes[0], &self.mapping) {
             (0, _) => return Err(invalid_bytes(&[0], self.name)),
             (byte @ ..128, _) => (Some(char::from(byte)), 1),
+            (_, Mapping::Ascii) => return Err(beyond_ascii(self.name)),
             (byte, Mapping::SingleByte(characters, _)) => (characters[usize::from(byte - 128)], 1),
             (_, Mapping::Multibyte(of)) => match bytes.get(..of.length(bytes)) {
                 None => return Ok(None),
@@ -75,6 +79,7 @@ impl Table {
             _ if character.is_ascii() => Some(character as u8),
             Mapping::SingleByte(_, bytes) => bytes.get(&character).copied(),
             Mapping::Multibyte(of) => return of.put(character, out),
+            Mapping::Ascii => None,
         };
         out.extend(byte);
         byte.is_some()
@@ -199,7 +204,10 @@ fn encode_in(table: &Table, text: &str) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     for (number, character) in (1usize..).zip(text.chars()) {
         if !table.put(character, &mut out) {
-            return Err(no_equivalent(character.encode_utf8(&mut [0; 4]).as_bytes(), "UTF8", table.name));
+            return Err(match table.mapping {
+                Mapping::Ascii => beyond_ascii(table.name),
+                _ => no_equivalent(character.encode_utf8(&mut [0; 4]).as_bytes(), "UTF8", table.name),
+            });
         }
         if number % POLL_BYTES == 0 {
             supervision::poll()?;
@@ -210,6 +218,11 @@ fn encode_in(table: &Table, text: &str) -> Result<Vec<u8>> {
 
 fn shown(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(" ")
+}
+
+#[cold]
+fn beyond_ascii(encoding: &str) -> SqlError {
+    SqlError::unsupported(format!("a character beyond ASCII in the encoding {encoding}"))
 }
 
 #[cold]
@@ -247,6 +260,6 @@ mod tests {
         assert_eq!(find("latin1").encode("€").expect_err("not there").code(), "22P05");
         assert_eq!(find("win1252").decode(b"\x81").expect_err("not there").code(), "22P05");
         assert_eq!(&*find("latin1").encode_lossy("€ é"), b"? \xE9");
-        assert!(Encoding::find("EUC_TW").is_none());
+        assert!(Encoding::find("MULE_INTERNAL").is_none());
     }
 }
