@@ -54,7 +54,7 @@ fn each_kind_of_statement_gets_its_index() {
         ("DELETE FROM parent WHERE id = 200", &["t USING btree (parent)"]),
         (
             "SELECT * FROM t WHERE parent = 1; SELECT * FROM t WHERE parent = 1 AND b > 2000",
-            &["t USING btree (parent)"],
+            &["t USING btree (parent, b)"],
         ),
     ] {
         run(session, &format!("SELECT pg_stat_statements_reset(); {statements}"));
