@@ -131,6 +131,11 @@ pub(crate) fn position(table: &Table, column: &Ident) -> Result<usize> {
     table.column(name).ok_or_else(missing)
 }
 
+/// Whether a name is that of a class of BRIN that chooses how PostgreSQL summarizes the values of an ordered type.
+fn is_summary_class(name: &str) -> bool {
+    ["_minmax_ops", "_minmax_multi_ops", "_bloom_ops"].iter().any(|suffix| name.ends_with(suffix))
+}
+
 /// The options of operator classes are `siglen` and `numranges`, the sizes of GiST keys. They mean nothing for an inverted index.
 fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Definition]) -> Result<()> {
     for (at, option) in options::written(given).iter().enumerate() {
@@ -320,7 +325,16 @@ impl DdlTransaction<'_> {
 
     /// `is_prefix`: the column precedes the vector of a vector index, and has the classes of a B-tree.
     fn add_key(&mut self, table: &Table, key: &IndexElement, is_prefix: bool, index: &mut Index) -> Result<()> {
-        check_class_options(index.method, &key.class_options)?;
+        // A BRIN index has an entry for each row, so it needs no kind of summary.
+        let summary =
+            key.class.as_ref().filter(|class| index.method == IndexMethod::Brin && is_summary_class(&class.name));
+        match summary {
+            Some(class) => {
+                let message = format!("operator class \"{}\" is not kept: BRIN indexes store no summaries", class.name);
+                self.warning_of(SqlState::WARNING, message);
+            }
+            None => check_class_options(index.method, &key.class_options)?,
+        }
         let (expr, collation) = match &key.expr.kind {
             ExprKind::Collate { operand, collation } => (&**operand, key.collation.as_ref().or(Some(collation))),
             _ => (&key.expr, key.collation.as_ref()),
@@ -340,7 +354,7 @@ impl DdlTransaction<'_> {
         require_btree(index.method, key.descending.is_some(), "ASC/DESC options")?;
         require_btree(index.method, key.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
         key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
-        let class = key.class.as_ref().map(|class| class.name.as_str());
+        let class = key.class.as_ref().filter(|_| summary.is_none()).map(|class| class.name.as_str());
         if is_prefix && OperatorClass::all().iter().any(|own| own.method == index.method && class == Some(&*own.name)) {
             require_btree(index.method, true, "multicolumn indexes")?;
         }

@@ -36,6 +36,8 @@ enum Target {
     Type(Oid),
     Store(String),
     LargeObject(Oid),
+    /// An object whose privileges are fixed, as messages name its kind.
+    BuiltIn(Securable, &'static str),
 }
 
 fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
@@ -45,7 +47,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
         ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine => {
             match work.find_routine(kind, signature_of(object)?)? {
                 Found::Defined(function) => Target::Function(function.oid),
-                Found::Builtin(_) => return Err(SqlError::unsupported("a privilege on a built-in function")),
+                Found::Builtin(_) => Target::BuiltIn(Securable::Function, "a built-in function"),
             }
         }
         ObjectKind::Type | ObjectKind::Domain => {
@@ -59,14 +61,21 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
                 }
                 None if found.is_some() || alluvium_types::DataType::from_name(&name.name).is_ok() => {
-                    return Err(SqlError::unsupported(
-                        "a privilege on a built-in type, an array type or a table's row type",
-                    ));
+                    Target::BuiltIn(Securable::Type, "a built-in type, an array type or a table's row type")
                 }
                 None => return Err(crate::types::custom_type::undefined_type(&name)),
             }
         }
         ObjectKind::LargeObject => Target::LargeObject(super::large_object::oid_of(work, object)?),
+        ObjectKind::Language => match name_of(object)?.name.as_str() {
+            "sql" | "plpgsql" => Target::BuiltIn(Securable::Type, "a language"),
+            name @ ("c" | "internal") => {
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("language \"{name}\" is not trusted")));
+            }
+            name => {
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
+            }
+        },
         ObjectKind::Store => Target::Store(name_of(object)?.name.clone()),
         ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
         ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
@@ -216,6 +225,7 @@ impl Change {
     fn apply(&self, work: &mut DdlTransaction<'_>, target: Target) -> Result<()> {
         match target {
             Target::Relation(name, kind) => self.on_relation(work, &name, kind),
+            Target::BuiltIn(kind, what) => self.on_built_in(work, kind, what),
             Target::Schema(name) => {
                 let oid = work.schema(&name)?;
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
@@ -287,12 +297,23 @@ impl Change {
         }
     }
 
+    /// GRANT warns, so that a migration goes on. REVOKE is refused, because a role would keep a privilege that it should lose.
+    fn on_built_in(&self, work: &DdlTransaction<'_>, kind: Securable, what: &str) -> Result<()> {
+        self.wanted(kind)?;
+        if !self.grant {
+            return Err(SqlError::unsupported(format!("revoking a privilege on {what}")));
+        }
+        let message = format!("no privileges were granted: those on {what} are fixed");
+        work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
+        Ok(())
+    }
+
     fn on_relation(&self, work: &mut DdlTransaction<'_>, name: &QualifiedName, asked: Securable) -> Result<()> {
         let found =
             work.lock_relation(name, TableLockMode::ShareUpdateExclusive)?.ok_or_else(|| undefined_relation(name))?;
         let kind = found.securable();
         match &found {
-            Relation::System(view) => return Err(crate::transaction::system_relation(view.name)),
+            Relation::System(_) => return self.on_built_in(work, kind, "a system catalog"),
             Relation::Index(index) => {
                 let message = format!("\"{}\" is an index", index.name());
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));

@@ -138,3 +138,17 @@ fn a_reopened_store_has_the_same_catalog() {
     let known = session.catalog();
     assert!(oids.iter().all(|oid| known.relation_by_oid(*oid).is_none()));
 }
+
+#[test]
+fn brin_takes_the_classes_of_summaries() {
+    let index = "create index on t using brin (a int4_minmax_multi_ops (values_per_range = 16), b text_bloom_ops)";
+    run(&mut Session::new(), &["create table t (a int, b text)", index]);
+}
+
+#[test]
+fn using_expressions_cannot_exchange_columns() {
+    let mut session = Session::new();
+    run(&mut session, &["create table t (a int, b int)"]);
+    let error = session.run("alter table t alter a type int using b, alter b type int using a").unwrap_err();
+    assert_eq!(error.code(), "0A000");
+}

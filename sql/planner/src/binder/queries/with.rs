@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{self, Dml, FromItem, QueryBody, SetOperator};
 use alluvium_syntax::{Visitor, Walk};
 use alluvium_types::DataType;
+use hashbrown::HashSet;
 
 use super::recursion;
 use super::search_cycle::Traversal;
@@ -49,7 +50,7 @@ impl Binder<'_> {
     /// Binds the CTEs of a WITH and brings them into scope.
     fn with(&mut self, with: &ast::With, is_top_level: bool, parent: Option<&Scope<'_>>) -> Result<Vec<Cte>> {
         let mut ctes = Vec::with_capacity(with.ctes.len());
-        for cte in &with.ctes {
+        for cte in binding_order(with)? {
             let name = cte.name.name.clone();
             if ctes.iter().any(|present: &Cte| present.name == name) {
                 let error = SqlError::new(
@@ -263,16 +264,42 @@ impl Binder<'_> {
     }
 }
 
-/// Whether a query names a relation anywhere (an upper bound: aliases are not told apart).
+/// The queries of a WITH clause in the order in which they are bound. With RECURSIVE, one may read another that is written later.
+/// Those that seem to read each other keep their order.
+fn binding_order(with: &ast::With) -> Result<Vec<&ast::Cte>> {
+    if !with.recursive || with.ctes.len() == 1 {
+        return Ok(with.ctes.iter().collect());
+    }
+    let mut waiting = with.ctes.iter().map(|cte| Ok((cte, named_relations(&cte.body)?))).collect::<Result<Vec<_>>>()?;
+    let mut unbound: HashSet<&str> = with.ctes.iter().map(|cte| cte.name.name.as_str()).collect();
+    let mut ordered = Vec::with_capacity(waiting.len());
+    while !waiting.is_empty() {
+        alluvium_base::supervision::poll()?;
+        let next = waiting.iter().position(|(cte, named)| {
+            named.iter().all(|name| *name == cte.name.name || !unbound.contains(name.as_str()))
+        });
+        let (cte, _) = waiting.remove(next.unwrap_or(0));
+        unbound.remove(cte.name.name.as_str());
+        ordered.push(cte);
+    }
+    Ok(ordered)
+}
+
+/// Whether a query names a relation anywhere.
 fn mentions(tree: &dyn Walk, name: &str) -> Result<bool> {
-    struct Relation<'a>(&'a str, bool);
-    impl Visitor for Relation<'_> {
+    Ok(named_relations(tree)?.contains(name))
+}
+
+/// The unqualified names of relations anywhere in a query (an upper bound: aliases are not told apart).
+fn named_relations(tree: &dyn Walk) -> Result<HashSet<String>> {
+    struct Names(HashSet<String>);
+    impl Visitor for Names {
         fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
-            self.1 |= relation.name.schema().is_none() && relation.name.name == self.0;
+            self.0.extend(relation.name.schema().is_none().then(|| relation.name.name.clone()));
             Ok(())
         }
     }
-    let mut relation = Relation(name, false);
-    tree.walk(&mut relation)?;
-    Ok(relation.1)
+    let mut names = Names(HashSet::new());
+    tree.walk(&mut names)?;
+    Ok(names.0)
 }
