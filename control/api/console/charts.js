@@ -45,7 +45,7 @@ function drawn(chart, { startTime, stepSeconds, margins: [left, right] }, marks)
   const isEmpty = chart.series.every(series => series.values.every(value => value === null));
   const legend = h("div.legend", chart.series.map(series => h("span", { title: series.name }, swatch(series), h("span", series.name))),
     marked.length > 0 && h("span", h("i.swatch.dashed"), marked[0].label.toLowerCase()));
-  const plot = isEmpty ? h("div.plot", image, h("p.empty", "No data in this time range")) : h("div.plot", { onpointermove }, image, marked.map(mark), cursor, tip);
+  const plot = isEmpty ? h("div.plot", image, marked.map(mark), h("p.empty", "No data in this time range")) : h("div.plot", { onpointermove }, image, marked.map(mark), cursor, tip);
   return card(chart.title, null, plot, legend);
 }
 
