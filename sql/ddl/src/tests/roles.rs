@@ -180,7 +180,8 @@ fn privileges_of_built_in_objects_are_fixed() {
     ] {
         let refused = format!("0A000 revoking a privilege on {what} is not supported");
         let (grant, revoke) = (format!("grant all on {object} to bob"), format!("revoke all on {object} from public"));
-        check(&mut session, &[(&grant, "GRANT"), (&revoke, &refused)]);
+        let warned = format!("GRANT [no privileges were granted: those on {what} are fixed]");
+        check(&mut session, &[(&grant, &warned), (&revoke, &refused)]);
     }
     check(&mut session, &[("grant usage on language c to bob", "42809 language \"c\" is not trusted")]);
 }
