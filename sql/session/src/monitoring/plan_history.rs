@@ -282,7 +282,7 @@ mod tests {
         for (text_bytes, most) in [(1, MAX_STATEMENTS + 1), (MAX_TEXT_BYTES, MAX_BYTES / MAX_TEXT_BYTES + 2)] {
             let history = PlanHistory::default();
             for (statement, time_us) in [(0, 0), (-(SHARDS as i64), -CHANGE_BONUS_US)] {
-                [1, 2].into_iter().for_each(|plan| run(&history, statement, plan, 1, time_us, 1));
+                [1, 2].into_iter().for_each(|plan| run(&history, statement, plan, 1, time_us, text_bytes));
             }
             for number in 1..3 * MAX_STATEMENTS as i64 {
                 run(&history, number * SHARDS as i64, 1, 1, number, text_bytes);
