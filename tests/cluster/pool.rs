@@ -162,13 +162,6 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let begun = Instant::now();
     assert_eq!(query(waiting, "DELETE FROM t WHERE a > 5 RETURNING a").lines().next(), Some("6"));
     println!("a suspended instance has answered after {:?}", begun.elapsed());
-    // The console's list of plans leaves it suspended, and that of roles resumes it.
-    wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
-    assert_eq!(api.get(&format!("{BRANCHES}/shop/plans"))["plans"], json!([]));
-    assert_eq!(api.get(SHOP)["state"], "SUSPENDED");
-    wait_for("its roles", || {
-        api.call("GET", &format!("{BRANCHES}/shop/roles"), "").1["roles"][0]["name"] == "postgres"
-    });
     // A subscription and a job each keep it awake, for several times its timeout.
     for (begin, end) in [
         (
@@ -187,6 +180,13 @@ async fn instances_grow_shrink_and_change_their_primary() {
         query(waiting, end);
         wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
     }
+    // The console's list of plans leaves it suspended, and that of roles resumes it.
+    assert_eq!(api.get(&format!("{BRANCHES}/shop/plans"))["plans"], json!([]));
+    assert_eq!(api.get(SHOP)["state"], "SUSPENDED");
+    wait_for("its roles", || {
+        api.call("GET", &format!("{BRANCHES}/shop/roles"), "").1["roles"][0]["name"] == "postgres"
+    });
+    wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
     // Another suspension would abort the change below.
     let keeps_awake = crate::harness::connect(&crate::harness::config(waiting)).await;
     assert_eq!(query(waiting, "SELECT count(*) FROM t"), "5");
