@@ -11,7 +11,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
     let mut import = Move::new("postgres", "app");
     run(
         import.source,
-        "CREATE TABLE places (id int PRIMARY KEY, spot regcollation); CREATE INDEX spatial ON customers USING brin ((id::int8) int8_bloom_ops);
+        "CREATE TABLE places (id int PRIMARY KEY, spot regcollation); CREATE INDEX spatial ON customers ((id::oid::regcollation));
          CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE); SELECT lo_create(0);
          CREATE TABLE derived (a int, b int GENERATED ALWAYS AS (a) STORED PRIMARY KEY);
          CREATE TABLE tagged (id text PRIMARY KEY, tags text[]); CREATE INDEX ON tagged USING gin (tags);
