@@ -58,10 +58,15 @@ fn search<'p>(args: &[Expr], out: &'p mut Printer) -> &'p mut Printer {
     out.separated(" PASSING ", args, |out, arg| _ = enclosed(arg, out))
 }
 
-/// An implied name is printed too, so that it outlasts a new name of its column.
+/// An implied name is printed once the value no longer has it, so that it outlasts a new name of its column.
 impl Print for XmlNamed {
     fn print(&self, out: &mut Printer) {
-        out.node(&self.value).text(" AS ").node(&self.name);
+        let has_name = matches!(&self.value.kind, ExprKind::Column(column)
+            if column.parts.last().is_some_and(|last| last.name == self.name.name));
+        out.node(&self.value);
+        if !self.is_implied || !has_name {
+            out.text(" AS ").node(&self.name);
+        }
     }
 }
 
