@@ -243,6 +243,14 @@ impl Binder<'_> {
             }
             false => right,
         };
+        // `indkey = '1 2'`: the literal has the syntax of the vector, not that of an array.
+        let right = match left.data_type().is_vector()
+            && right.data_type().is_unknown()
+            && matches!(operator.symbol, "=" | "<>")
+        {
+            true => self.coerce(right, left.data_type(), alluvium_types::cast::CastContext::Implicit)?,
+            false => right,
+        };
         let resolved = self.resolve_operator(operator, Some(left.data_type()), right.data_type())?;
         let (left, right) =
             if resolved.function.is_builtin() { self.comparable_rows(left, right)? } else { (left, right) };
