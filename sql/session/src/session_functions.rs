@@ -223,7 +223,11 @@ impl SessionFunctions for SessionContext {
                 Some(answer) => Ok(answer),
                 None => {
                     let (catalog, path) = (self.catalog()?, self.search_path());
-                    alluvium_catalog::functions::information_functions::call(function, args, &catalog, &path, context)
+                    let answer = alluvium_catalog::functions::information_functions::call(
+                        function, args, &catalog, &path, context,
+                    )?;
+                    let is_sql = function.name().starts_with("pg_get_") && function != F::PgGetUserbyid;
+                    Ok(if is_sql { self.printed_definition(answer) } else { answer })
                 }
             },
         }

@@ -30,7 +30,7 @@ mod visit;
 
 pub use grammar::{parse, parse_dml, parse_expression, parse_plpgsql, parse_query};
 pub use keyword::{Category, Kw};
-pub use nonconforming::with_escape_strings;
+pub use nonconforming::{with_doubled_backslashes, with_escape_strings};
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};
 pub use redact::{without_literals, without_passwords};

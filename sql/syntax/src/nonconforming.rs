@@ -34,6 +34,24 @@ pub fn with_escape_strings(text: &str) -> Option<String> {
     }
 }
 
+/// A conforming text in a form that means the same under both values of the setting; `None` if it has that form.
+pub fn with_doubled_backslashes(text: &str) -> Option<String> {
+    let (mut lexer, mut converted, mut copied) = (Lexer::new(text, 0), String::new(), 0);
+    loop {
+        let token = lexer.raw_token();
+        let written = token.text(text);
+        if written.starts_with('\'') && written.contains('\\') {
+            converted.push_str(&text[copied..token.start as usize]);
+            converted.push_str(if converted.bytes().last().is_some_and(continues_word) { " E" } else { "E" });
+            converted.push_str(&written.replace('\\', r"\\"));
+            copied = token.end as usize;
+        }
+        if matches!(token.kind, Tk::End | Tk::Error) {
+            return (!converted.is_empty()).then(|| converted + &text[copied..]);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::with_escape_strings;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_types::Datum;
 
 use crate::context::SessionContext;
 use crate::{Session, Severity};
@@ -15,6 +16,13 @@ impl SessionContext {
             Some(converted) => Cow::Owned(converted),
             None => Cow::Borrowed(text),
         }
+    }
+
+    /// The result of `pg_get_viewdef` or the like, as the session will read it. A dump has the setting of the session that wrote it.
+    pub(crate) fn printed_definition(&self, definition: Datum) -> Datum {
+        let is_off = || self.settings.lock().raw("standard_conforming_strings") == "off";
+        let text = definition.as_str().filter(|text| text.contains('\\') && is_off());
+        text.and_then(alluvium_syntax::with_doubled_backslashes).map_or(definition, Datum::text)
     }
 
     fn converted(&self, text: &str) -> Option<String> {
