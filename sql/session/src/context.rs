@@ -96,6 +96,8 @@ pub struct SessionContext {
     pub(super) owed_steps: Mutex<crate::maintenance::vector_indexes::OwedSteps>,
     /// Whether a statement is running on a socket thread.
     pub(super) is_quick: AtomicBool,
+    /// Whether the session replays a recorded statement, whose names may have come to mean other objects.
+    pub(super) is_replay: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
     pub(super) holds_locks: AtomicBool,
     /// See [`alluvium_catalog::Database::lock_space`].
@@ -178,6 +180,7 @@ impl SessionContext {
             heavy: AtomicBool::new(false),
             owed_steps: Mutex::default(),
             is_quick: AtomicBool::new(false),
+            is_replay: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             tid_aliases: OnceLock::new(),
             generator: Default::default(),

@@ -110,6 +110,12 @@ impl SessionContext {
         if !function.privileges.is_empty() {
             catalog.require_execute(self.role(), function)?;
         }
+        if self.is_replay.load(std::sync::atomic::Ordering::Relaxed)
+            && catalog.is_superuser(self.role())
+            && !catalog.is_superuser(function.owner)
+        {
+            return Err(alluvium_catalog::denied(function.kind.noun(), &function.name));
+        }
         Ok(Arc::clone(function))
     }
 

@@ -247,3 +247,26 @@ fn a_statement_that_does_not_end_is_given_up() {
     advisor.stop();
     assert_eq!(advisor.advise(&workload).unwrap_err().code(), "57014");
 }
+
+#[test]
+fn a_superuser_replays_no_routine_of_another_role() {
+    let session = &mut prepared();
+    let setup = "CREATE FUNCTION f() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
+        SELECT f() FROM t WHERE b = 7; ALTER FUNCTION f OWNER TO one";
+    run(session, setup);
+    let verified = verify(session, "CREATE INDEX ON public.t USING btree (b)").unwrap();
+    assert_eq!(verified.statements[0].measured.as_ref().unwrap_err(), "it failed with SQLSTATE 42501");
+}
+
+#[test]
+fn values_reach_no_other_role_through_a_definition_or_a_prepared_text() {
+    let session = &mut prepared();
+    run(session, "PREPARE p (text, text) AS SELECT * FROM t WHERE md5(name || $1) = $2; EXECUTE p ('secret', '1')");
+    run(session, "PREPARE q AS SELECT * FROM t WHERE name = 'secret'; SET ROLE one; EXECUTE q; RESET ROLE");
+    assert!(advice(session).concat().contains("secret"));
+    let seen = advice(&mut connect_as(&session.context.server, "watcher")).concat();
+    assert!(seen.contains("md5") && !seen.contains("secret"), "{seen}");
+    let samples =
+        run(&mut connect_as(&session.context.server, "one"), "SELECT s::text FROM alluvium_statement_samples s");
+    assert!(!samples.concat().contains("secret"), "{samples:?}");
+}

@@ -62,7 +62,17 @@ impl Runner {
     }
 
     fn missing_rows(&self) -> Result<Vec<Row>> {
-        let row = |index: MissingIndex| {
+        let is_superuser = self.context.catalog()?.is_superuser(self.context.role());
+        let workload = self.visible_workload()?;
+        let has_parameters = |id: i64| {
+            let mut samples = workload.statements.iter().filter(|own| own.id == id).flat_map(|own| &own.samples);
+            samples.any(|sample| !sample.types.is_empty())
+        };
+        let row = |mut index: MissingIndex| {
+            // The constant may be the value of a parameter.
+            if index.has_constant && !is_superuser && index.statements.iter().any(|helped| has_parameters(helped.id)) {
+                index.definition = alluvium_syntax::without_literals(&index.definition);
+            }
             let ids = index.statements.iter().map(|helped| Datum::Int8(helped.id));
             let texts = index.statements.iter().map(|helped| Datum::text(&helped.text));
             vec![
@@ -78,7 +88,7 @@ impl Runner {
                 array(DataType::TEXT, texts),
             ]
         };
-        Ok(self.advise(&self.visible_workload()?)?.missing.into_iter().map(row).collect())
+        Ok(self.advise(&workload)?.missing.into_iter().map(row).collect())
     }
 
     fn unneeded_rows(&self) -> Result<Vec<Row>> {

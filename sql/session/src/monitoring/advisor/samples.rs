@@ -124,7 +124,9 @@ impl Session {
         let prepared = executed.as_deref().unwrap_or(counted);
         let (key, taken_us) = ((call.role, call.database, counted.shaped().id), (server.clock)());
         // A statement that has changed the role is counted for the new one, which must not get its values.
-        if !prepared.uses_tables_as(call.role) || !server.samples.wants(key, taken_us) {
+        // Nor may the role of an EXECUTE get the text that another one has prepared.
+        let may_be_foreign = executed.is_some() && call.role != self.context.session_role();
+        if may_be_foreign || !prepared.uses_tables_as(call.role) || !server.samples.wants(key, taken_us) {
             return;
         }
         let settings = self.context.settings.lock().for_replay();

@@ -1,7 +1,7 @@
 //! [`Advisor`]: advice from outside any session, and its verification by building indexes and replaying statements.
 //!
 //! A statement is replayed in a session of its own role, in a read-only transaction, and only if its text calls nothing volatile. Its rows
-//! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value.
+//! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value. A superuser's replay calls only routines of superusers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -228,6 +228,7 @@ impl Advisor {
     /// The quickest run of a sample, after the columnar copies that it asks for have been built.
     fn replay(&self, session: &mut Session, sample: &TextSample, values: &[Option<String>]) -> Result<Measurement> {
         let (context, Server { clock, store, .. }) = (session.context.clone(), &*self.server);
+        context.is_replay.store(true, Ordering::Relaxed);
         let settings = sample.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in settings.chain([("default_transaction_read_only", "on")]) {
             context.set_setting(name, Some(value), Scope::Session)?;
