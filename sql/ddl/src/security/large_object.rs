@@ -45,6 +45,10 @@ pub(crate) fn oid_of(work: &DdlTransaction<'_>, address: &ObjectAddress) -> Resu
 /// ALTER LARGE OBJECT … OWNER TO.
 pub(crate) fn change_owner(work: &mut DdlTransaction<'_>, address: &ObjectAddress, to: &RoleSpec) -> Result<()> {
     let (oid, to) = (oid_of(work, address)?, work.role(to)?.oid);
+    // A role without rights must not be left with the lock.
+    if work.foreign_large_object(oid)?.is_some_and(|found| found.owner == to) {
+        return Ok(());
+    }
     work.keep_roles(&[to])?;
     let (tree, found) = work.lock_large_object(oid)?;
     if found.owner == to {
@@ -71,6 +75,14 @@ pub(crate) fn comment(work: &DdlTransaction<'_>, address: &ObjectAddress, text: 
 }
 
 impl DdlTransaction<'_> {
+    /// The newest state of an object unless the role has its owner's rights. Takes no lock. 42704 if it does not exist.
+    pub fn foreign_large_object(&self, oid: Oid) -> Result<Option<Metadata>> {
+        let Some(tree) = self.catalog.large_objects() else { return Ok(None) };
+        self.next_step(StatementMode::WriteAtNewest)?;
+        let found = LargeObjects { statement: &self.statement(), tree }.metadata(oid)?;
+        Ok(Some(found).filter(|found| !self.catalog.acts_as(self.context.role, found.owner)))
+    }
+
     /// Locks an object, and begins a step that has its newest state. 42704 if it does not exist.
     pub fn lock_large_object(&self, oid: Oid) -> Result<(TreeId, Metadata)> {
         let tree = self.catalog.large_objects().ok_or_else(|| undefined(oid))?;

@@ -249,12 +249,22 @@ impl Change {
                 work.put(Object::StoreAcl(acl))
             }
             Target::LargeObject(oid) => {
+                let (kind, name) = (Securable::LargeObject, format!("large object {oid}"));
+                let subject = |owner| Subject { oid: 0, kind, owner, word: kind.word(), name: &name };
+                let (wanted, all) = self.wanted(kind)?;
+                let may_pass_on = |grant: &Grant| {
+                    grant.privileges.iter().any(|(_, option)| *option)
+                        && work.catalog.acts_as(self.granting, grant.grantee)
+                };
+                // A role without grant options gets an error or a warning, and must not be left with the lock.
+                if let Some(mut found) =
+                    work.foreign_large_object(oid)?.filter(|found| !found.privileges.iter().any(may_pass_on))
+                {
+                    return self.change(work, &subject(found.owner), &mut found.privileges, None, wanted, all);
+                }
                 work.keep_roles(&self.grantees)?;
                 let (tree, mut found) = work.lock_large_object(oid)?;
-                let (kind, name) = (Securable::LargeObject, format!("large object {oid}"));
-                let subject = Subject { oid: 0, kind, owner: found.owner, word: kind.word(), name: &name };
-                let (wanted, all) = self.wanted(kind)?;
-                self.change(work, &subject, &mut found.privileges, None, wanted, all)?;
+                self.change(work, &subject(found.owner), &mut found.privileges, None, wanted, all)?;
                 LargeObjects { statement: &work.statement(), tree }.put_metadata(oid, &found)
             }
             Target::Type(oid) => {
