@@ -133,6 +133,16 @@ fn make_interruptible(expr: &mut Expr) -> Result<()> {
                         "translate() of XPath with a second argument other than a literal of at most {MAX_TRANSLATED} characters"
                     )));
                 }
+                // Calls can nest deeply without a predicate between them. `substring(x, 1)` is `x`.
+                if call.name.local == "translate" && call.args.len() == 3 {
+                    let args = std::mem::take(&mut call.args);
+                    let mut whole = call.clone();
+                    call.args = args;
+                    whole.name.local = "substring".to_owned();
+                    whole.args = call.args.pop().into_iter().chain([polled_one()]).collect();
+                    let primary = PrimaryExpr::Function(whole);
+                    call.args.push(Expr::Path(PathExpr::Filter(FilterExpr { primary, predicates: Vec::new() })));
+                }
                 pending.extend(&mut call.args);
             }
             _ => {}
@@ -141,10 +151,15 @@ fn make_interruptible(expr: &mut Expr) -> Result<()> {
     Ok(())
 }
 
-/// Joins a predicate with the variable without a name, which is 1. A number stays one, since it means a position.
-fn add_poll(predicate: &mut Expr) {
+/// The variable without a name. Its value is 1, and reading it checks for an interrupt.
+fn polled_one() -> Expr {
     let primary = PrimaryExpr::Variable(QName { prefix: None, local: String::new() });
-    let one = Expr::Path(PathExpr::Filter(FilterExpr { primary, predicates: Vec::new() }));
+    Expr::Path(PathExpr::Filter(FilterExpr { primary, predicates: Vec::new() }))
+}
+
+/// Joins a predicate with [`polled_one`]. A number stays one, since it means a position.
+fn add_poll(predicate: &mut Expr) {
+    let one = polled_one();
     let own = Box::new(std::mem::replace(predicate, one.clone()));
     *predicate = match is_number(&own) {
         true => Expr::Multiplicative(Box::new(one), MultiplicativeOp::Mul, own),
