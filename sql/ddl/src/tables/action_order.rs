@@ -3,7 +3,7 @@
 //! As in PostgreSQL, they run in passes and not as they are written, and every USING expression reads the row as it was
 //! before the statement. Each action here rewrites the table by itself, so a column changes only after its readers have run.
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{ColumnAction, ColumnRef, ConstraintKind, TableAction};
 use alluvium_syntax::{Visitor, Walk};
 
@@ -65,9 +65,13 @@ impl Reads<'_> {
 
 /// The actions on the table of a name, in the order in which they run. 0A000 if USING expressions read each other's columns.
 pub(super) fn in_order<'a>(table: &str, actions: &'a [TableAction]) -> Result<Vec<&'a TableAction>> {
-    let mut retyped = Vec::new();
+    let mut retyped: Vec<(&TableAction, &str, Reads<'_>)> = Vec::new();
     for action in actions {
         if let TableAction::AlterColumn { name, action: ColumnAction::SetType { using, .. } } = action {
+            if retyped.iter().any(|(_, other, _)| *other == name.name) {
+                let message = format!("cannot alter type of column \"{}\" twice", name.name);
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
             let mut reads = Reads { table, ..Reads::default() };
             using.iter().try_for_each(|using| using.walk(&mut reads))?;
             retyped.push((action, name.name.as_str(), reads));
