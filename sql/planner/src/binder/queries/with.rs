@@ -265,41 +265,71 @@ impl Binder<'_> {
 }
 
 /// The queries of a WITH clause in the order in which they are bound. With RECURSIVE, one may read another that is written later.
-/// Those that seem to read each other keep their order.
+/// 0A000 if they read each other.
 fn binding_order(with: &ast::With) -> Result<Vec<&ast::Cte>> {
     if !with.recursive || with.ctes.len() == 1 {
         return Ok(with.ctes.iter().collect());
     }
-    let mut waiting = with.ctes.iter().map(|cte| Ok((cte, named_relations(&cte.body)?))).collect::<Result<Vec<_>>>()?;
+    let mut waiting = with.ctes.iter().map(|cte| Ok((cte, Relations::of(&cte.body)?))).collect::<Result<Vec<_>>>()?;
     let mut unbound: HashSet<&str> = with.ctes.iter().map(|cte| cte.name.name.as_str()).collect();
     let mut ordered = Vec::with_capacity(waiting.len());
     while !waiting.is_empty() {
         alluvium_base::supervision::poll()?;
-        let next = waiting.iter().position(|(cte, named)| {
-            named.iter().all(|name| *name == cte.name.name || !unbound.contains(name.as_str()))
-        });
-        let (cte, _) = waiting.remove(next.unwrap_or(0));
+        let is_ready = |cte: &ast::Cte, names: &HashSet<String>| {
+            names.iter().all(|name| *name == cte.name.name || !unbound.contains(name.as_str()))
+        };
+        let next = waiting.iter().position(|(cte, read)| is_ready(cte, &read.all));
+        let next =
+            next.or_else(|| waiting.iter().position(|(cte, read)| is_ready(cte, &read.outer))).ok_or_else(|| {
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "mutual recursion between WITH items is not implemented")
+            })?;
+        let (cte, _) = waiting.remove(next);
         unbound.remove(cte.name.name.as_str());
         ordered.push(cte);
     }
     Ok(ordered)
 }
 
-/// Whether a query names a relation anywhere.
+/// Whether a query names a relation anywhere (an upper bound: aliases are not told apart).
 fn mentions(tree: &dyn Walk, name: &str) -> Result<bool> {
-    Ok(named_relations(tree)?.contains(name))
+    Ok(Relations::of(tree)?.all.contains(name))
 }
 
-/// The unqualified names of relations anywhere in a query (an upper bound: aliases are not told apart).
-fn named_relations(tree: &dyn Walk) -> Result<HashSet<String>> {
-    struct Names(HashSet<String>);
-    impl Visitor for Names {
-        fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
-            self.0.extend(relation.name.schema().is_none().then(|| relation.name.name.clone()));
-            Ok(())
-        }
+/// The unqualified names of relations in a query.
+#[derive(Default)]
+struct Relations {
+    all: HashSet<String>,
+    /// Those that no enclosing WITH within the query defines.
+    outer: HashSet<String>,
+    /// The names that each enclosing query defines.
+    defined: Vec<HashSet<String>>,
+}
+
+impl Relations {
+    fn of(tree: &dyn Walk) -> Result<Self> {
+        let mut found = Self::default();
+        tree.walk(&mut found)?;
+        Ok(found)
     }
-    let mut names = Names(HashSet::new());
-    tree.walk(&mut names)?;
-    Ok(names.0)
+}
+
+impl Visitor for Relations {
+    fn query(&mut self, query: &ast::Query) -> Result<()> {
+        self.defined.push(query.with.iter().flat_map(|with| &with.ctes).map(|cte| cte.name.name.clone()).collect());
+        Ok(())
+    }
+
+    fn after_query(&mut self, _: &ast::Query) -> Result<()> {
+        self.defined.pop();
+        Ok(())
+    }
+
+    fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
+        if relation.name.schema().is_none() {
+            let name = &relation.name.name;
+            self.all.insert(name.clone());
+            self.outer.extend((!self.defined.iter().any(|names| names.contains(name))).then(|| name.clone()));
+        }
+        Ok(())
+    }
 }
