@@ -71,6 +71,9 @@ END $$;
 CREATE TABLE "a;b" (id int PRIMARY KEY, note text DEFAULT E'it\'s; so')\; INSERT INTO "a;b" VALUES (1)\; /* DROP TABLE x; */
 CREATE FUNCTION one() RETURNS int LANGUAGE plpgsql AS $f$BEGIN RETURN 1; END$f$\; CREATE TEMP TABLE entry (id int)\;
 ALTER TABLE entry ADD hidden int\; DROP TABLE entry\; GRANT SELECT ON entry TO PUBLIC;
+SET standard_conforming_strings = off\; SET escape_string_warning = off;
+CREATE TABLE folder (id int PRIMARY KEY, path text DEFAULT 'C:\\new');
+RESET standard_conforming_strings;
 CREATE TABLE sample AS SELECT id, tier, random() AS weight FROM account WHERE id <= 5;
 CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM shop_order;
 DELETE FROM shop_order WHERE id > 15;

@@ -153,7 +153,9 @@ fn apply_options(work: &DdlTransaction<'_>, function: &mut Function, options: &[
         }
     }
     // The setting would not reach the body, which is parsed once for all sessions.
-    if function.settings.iter().any(|(name, value)| name == "standard_conforming_strings" && value != "on") {
+    if function.settings.iter().any(|(name, value)| {
+        name == "standard_conforming_strings" && !alluvium_types::text::parse_bool(value).unwrap_or(false)
+    }) {
         return Err(SqlError::unsupported("a routine with standard_conforming_strings = off"));
     }
     Ok(())

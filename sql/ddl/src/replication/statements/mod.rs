@@ -219,6 +219,8 @@ impl DdlTransaction<'_> {
         for name in DdlRow::SETTINGS {
             settings.insert(name.to_owned(), eval.session.system_information().setting(name)?);
         }
+        // The statement has been printed from its tree.
+        settings.insert("standard_conforming_strings".to_owned(), "on".to_owned());
         let path = self
             .context
             .search_path
