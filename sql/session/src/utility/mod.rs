@@ -356,9 +356,8 @@ impl Runner {
             Statement::Dml(dml) if catalog_update(dml).is_some() => {
                 return Err(SqlError::unsupported("EXPLAIN of a change to a system catalog"));
             }
-            Statement::Dml(dml) if let Some(cursor) = current_of(dml) => {
-                (Arc::new(self.prepare_current_of(&cursor.name, dml, parsed, parameters)?), parameters.values.clone())
-            }
+            // Its plan has the row's key, which the role may not be allowed to read.
+            Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
             Statement::Declare(declare) => {
                 let query = parsed.part(Dml::Query(declare.query.clone()));
