@@ -74,6 +74,12 @@ fn dropped(name: &str) -> SqlError {
 impl SessionContext {
     /// Starts the query that a built-in function has been given as text.
     pub(crate) fn open_text(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+        if self.replays_as_superuser()? {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "a superuser's replay runs no query from a text",
+            ));
+        }
         let Ok([parsed]) = <[_; 1]>::try_from(alluvium_syntax::parse(&self.conforming(sql))?) else {
             return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, "cannot open multi-query plan as cursor"));
         };
@@ -90,6 +96,11 @@ impl SessionContext {
             rows.next(&mut row).map(|found| found.then_some(row)).transpose()
         };
         Ok((types, Box::new(std::iter::from_fn(next))))
+    }
+
+    #[inline]
+    fn replays_as_superuser(&self) -> Result<bool> {
+        Ok(self.is_replay.load(std::sync::atomic::Ordering::Relaxed) && self.catalog()?.is_superuser(self.role()))
     }
 
     /// The runner for a routine that an expression calls.
@@ -110,10 +121,7 @@ impl SessionContext {
         if !function.privileges.is_empty() {
             catalog.require_execute(self.role(), function)?;
         }
-        if self.is_replay.load(std::sync::atomic::Ordering::Relaxed)
-            && catalog.is_superuser(self.role())
-            && !catalog.is_superuser(function.owner)
-        {
+        if self.replays_as_superuser()? && !catalog.is_superuser(function.owner) {
             return Err(alluvium_catalog::denied(function.kind.noun(), &function.name));
         }
         Ok(Arc::clone(function))

@@ -95,7 +95,7 @@ fn values_and_advice_are_shown_only_to_those_who_may_see_the_statement() {
     run(owner, "SELECT set_config('role', 'one', true) AS secret FROM parent LIMIT 1");
     for session in [&mut *watcher, &mut *one] {
         assert_eq!(run(session, samples), ["one|NULL|NULL"; 2]);
-        assert_eq!(advice(session), ["t USING btree (((doc ->> 'secret'::text)))"]);
+        assert_eq!(advice(session), ["t USING btree (((doc ->> $1::text)))"]);
     }
     run(owner, "REVOKE SELECT ON t FROM one");
     assert_eq!(advice(owner), [""; 0], "it is planned with the rights of its role");
@@ -263,6 +263,7 @@ fn values_reach_no_other_role_through_a_definition_or_a_prepared_text() {
     let session = &mut prepared();
     run(session, "PREPARE p (text, text) AS SELECT * FROM t WHERE md5(name || $1) = $2; EXECUTE p ('secret', '1')");
     run(session, "PREPARE q AS SELECT * FROM t WHERE name = 'secret'; SET ROLE one; EXECUTE q; RESET ROLE");
+    run(session, "SET SESSION AUTHORIZATION one; EXECUTE q; RESET SESSION AUTHORIZATION");
     assert!(advice(session).concat().contains("secret"));
     let seen = advice(&mut connect_as(&session.context.server, "watcher")).concat();
     assert!(seen.contains("md5") && !seen.contains("secret"), "{seen}");

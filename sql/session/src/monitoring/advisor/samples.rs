@@ -125,7 +125,7 @@ impl Session {
         let (key, taken_us) = ((call.role, call.database, counted.shaped().id), (server.clock)());
         // A statement that has changed the role is counted for the new one, which must not get its values.
         // Nor may the role of an EXECUTE get the text that another one has prepared.
-        let may_be_foreign = executed.is_some() && call.role != self.context.session_role();
+        let may_be_foreign = executed.is_some() && call.role != self.context.login_role.oid;
         if may_be_foreign || !prepared.uses_tables_as(call.role) || !server.samples.wants(key, taken_us) {
             return;
         }

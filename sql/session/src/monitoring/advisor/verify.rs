@@ -1,7 +1,8 @@
 //! [`Advisor`]: advice from outside any session, and its verification by building indexes and replaying statements.
 //!
 //! A statement is replayed in a session of its own role, in a read-only transaction, and only if its text calls nothing volatile. Its rows
-//! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value. A superuser's replay calls only routines of superusers.
+//! are dropped, and of an error only the SQLSTATE is kept: a message may hold a value. A superuser's replay runs no query from a
+//! text, and of ordinary roles' routines only those that are inlined, which can do no more than a view.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
