@@ -134,7 +134,7 @@ fn quoted(text: &str) -> Result<(String, &str)> {
                 }
                 let mut hex = |count: usize| -> Result<u32> {
                     let digits: String = characters.by_ref().take(count).map(|(_, digit)| digit).collect();
-                    u32::from_str_radix(&digits, 16).map_err(|_| {
+                    u32::from_str_radix(&digits, 16).ok().filter(|_| !digits.starts_with('+')).ok_or_else(|| {
                         SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape sequence of jsonpath input")
                     })
                 };

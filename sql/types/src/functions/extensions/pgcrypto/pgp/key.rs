@@ -155,6 +155,11 @@ impl Key {
     }
 }
 
+/// Whether a session key packet hides its recipient.
+pub(super) fn is_for_anyone(body: &[u8]) -> Result<bool> {
+    Ok(recipient(&mut Reader(body))? == ANY_KEY)
+}
+
 /// The subkey of a block that can encrypt, and the rest of its packet. `admit` sees the tag of each packet.
 fn subkey(block: &[u8], admit: impl Fn(u8) -> Result<()>) -> Result<(Key, Vec<u8>)> {
     let (mut packets, mut has_primary, mut found) = (Reader(block), false, None);

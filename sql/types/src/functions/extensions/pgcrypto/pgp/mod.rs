@@ -136,7 +136,7 @@ fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result
         _ => (Options::parse(text(2)?)?, None),
     };
     let (mut reader, mut session, mut found) = (Reader(bytea(&args[0])?), None, Options::default());
-    let mut is_for_others = false;
+    let (mut is_for_others, mut has_hidden) = (false, false);
     let packet = loop {
         let packet = reader.packet()?.ok_or_else(corrupt)?;
         match (packet.tag, &key) {
@@ -144,6 +144,7 @@ fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result
             (tag::PUBLIC_SESSION_KEY, Some(key)) if session.is_none() => {
                 session = key.read_session_key(&packet.body)?;
                 is_for_others = true;
+                has_hidden |= key::is_for_anyone(&packet.body)?;
             }
             (tag::PASSWORD_SESSION_KEY, None) if session.is_none() => {
                 session = Some(password::read_session_key(&packet.body, text(1)?.as_bytes(), &mut found)?);
@@ -152,7 +153,8 @@ fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result
             _ => return Err(corrupt()),
         }
     };
-    let session = session.ok_or_else(|| if is_for_others { key::wrong_key() } else { corrupt() })?;
+    // The error must not tell whether the block of a hidden recipient had valid padding.
+    let session = session.ok_or_else(|| if is_for_others && !has_hidden { key::wrong_key() } else { corrupt() })?;
     if !reader.0.is_empty() {
         return Err(corrupt());
     }
