@@ -21,7 +21,7 @@ const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "re
 const WORKERS: usize = 3;
 /// Settings that the replica's session takes from the script's. Those for superusers come before the role.
 const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'work_mem', 'temp_file_limit', \
-    'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold'";
+    'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold', 'standard_conforming_strings', 'xmloption'";
 
 #[derive(Default)]
 struct Report {
