@@ -1,6 +1,5 @@
 //! Attacks that take several statements or sessions, and what other sessions see of them.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -89,11 +88,13 @@ async fn a_role_that_fills_the_catalog_is_refused_and_others_are_not() {
     assert_eq!(state(create("hostile", 7, 1000).await), "53200");
     create("modest", 9, 100_000).await.expect("a role that owns little goes on");
     server.hostile.batch_execute("DROP FUNCTION f0, f1, f2").await.expect("dropping takes no room");
-    // A statement of the bystander may still hold the old catalog.
-    let before = server.bystander_commits.load(Relaxed);
-    while server.bystander_commits.load(Relaxed) == before && !server.bystander.is_finished() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    create("hostile", 7, 1000).await.expect("there is room again");
+    // The bystander, background work and sessions that are closing may still hold the old catalog.
+    let admitted = async {
+        while let Err(error) = create("hostile", 7, 1000).await {
+            assert_eq!(state(Err::<(), _>(error)), "53200");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, admitted).await.expect("there is room again");
     assert!(!server.bystander.is_finished());
 }
