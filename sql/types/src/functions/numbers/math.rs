@@ -200,7 +200,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         check_buckets(count, low == high, value.is_nan() || low.is_nan() || high.is_nan(), infinite)?;
         let (above, beyond) = if low < high { (value >= low, value >= high) } else { (value <= low, value <= high) };
         if !above || beyond {
-            return Ok(Datum::Int4(if beyond { count as i32 + 1 } else { 0 }));
+            return if beyond { bucket_after(count as i32) } else { Ok(Datum::Int4(0)) };
         }
         let part = value.sub(low)?.mul(&count.into())?.div_trunc(&high.sub(low)?)?;
         Ok(Datum::Int4(part.to_i64().unwrap_or(0) as i32 + 1))
@@ -212,9 +212,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         check_buckets(count.into(), low == high, value.is_nan() || low.is_nan() || high.is_nan(), infinite)?;
         let (above, beyond) = if low < high { (value >= low, value >= high) } else { (value <= low, value <= high) };
         if !above || beyond {
-            return Ok(Datum::Int4(if beyond { count + 1 } else { 0 }));
+            return if beyond { bucket_after(count) } else { Ok(Datum::Int4(0)) };
         }
-        Ok(Datum::Int4(((value - low) / (high - low) * f64::from(count)) as i32 + 1))
+        bucket_after(((value - low) / (high - low) * f64::from(count)) as i32)
     }),
 ];
 
@@ -329,6 +329,11 @@ fn gcd_numeric(args: &[Datum]) -> Result<Numeric> {
         (a, b) = (b.clone(), a.rem(&b)?);
     }
     Ok(a.round(scale))
+}
+
+/// The number of the bucket that follows `count` others.
+fn bucket_after(count: i32) -> Result<Datum> {
+    count.checked_add(1).map(Datum::Int4).ok_or_else(|| integer_range("integer"))
 }
 
 fn check_buckets(count: i64, equal_bounds: bool, nan: bool, infinite: bool) -> Result<()> {
