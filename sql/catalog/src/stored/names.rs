@@ -94,10 +94,9 @@ struct Unnamed<'s, 'a> {
     given: HashMap<String, String>,
 }
 
-impl Visitor for Unnamed<'_, '_> {
-    fn query(&mut self, query: &Query) -> Result<()> {
-        self.names.enter();
-        for entry in own_entries(query) {
+impl Unnamed<'_, '_> {
+    fn name_entries(&mut self, entries: Vec<&FromItem>) -> Result<()> {
+        for entry in entries {
             if let FromItem::Relation { relation, alias: Some(alias), .. } = entry
                 && identity::is_entry(&alias.name.name)
             {
@@ -106,6 +105,17 @@ impl Visitor for Unnamed<'_, '_> {
             }
         }
         Ok(())
+    }
+}
+
+impl Visitor for Unnamed<'_, '_> {
+    fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
+        self.name_entries(statement.target_and_sources().map(|(_, sources)| entries(sources)).unwrap_or_default())
+    }
+
+    fn query(&mut self, query: &Query) -> Result<()> {
+        self.names.enter();
+        self.name_entries(own_entries(query))
     }
 
     fn after_query(&mut self, _: &Query) -> Result<()> {
@@ -124,7 +134,7 @@ struct Aliases {
 impl Visitor for Aliases {
     fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
         let Some((target, sources)) = statement.target_and_sources() else { return Ok(()) };
-        target.alias.iter().for_each(|alias| _ = self.written.take(&alias.name));
+        self.written.extend(target.alias.iter().map(|alias| alias.name.clone()));
         self.select(&Select { from: sources.to_vec(), ..Select::default() })
     }
 

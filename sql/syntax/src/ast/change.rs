@@ -1,19 +1,20 @@
-//! The parts that INSERT, UPDATE and DELETE have in common.
+//! The parts that INSERT, UPDATE, DELETE and MERGE have in common.
 
-use super::{Assignment, ColumnTarget, ConflictAction, Dml, FromItem, Returning, WriteTarget};
+use super::{Assignment, ColumnTarget, ConflictAction, Dml, FromItem, MergeAction, Returning, WriteTarget};
 
 impl Dml {
-    /// The relation that an INSERT, UPDATE or DELETE writes, and the entries of its FROM or USING.
+    /// The relation that a data change writes, and the entries of its FROM or USING.
     pub fn target_and_sources(&self) -> Option<(&WriteTarget, &[FromItem])> {
         match self {
             Self::Insert(insert) => Some((&insert.target, &[])),
             Self::Update(update) => Some((&update.target, &update.from)),
             Self::Delete(delete) => Some((&delete.target, &delete.using)),
-            Self::Query(_) | Self::Merge(_) => None,
+            Self::Merge(merge) => Some((&merge.target, std::slice::from_ref(&merge.source))),
+            Self::Query(_) => None,
         }
     }
 
-    /// The relation that an INSERT, UPDATE or DELETE writes, the columns that it names there, and its RETURNING.
+    /// The relation that a data change writes, the columns that it names there, and its RETURNING.
     pub fn written_mut(&mut self) -> Option<(&mut WriteTarget, Vec<&mut ColumnTarget>, &mut Returning)> {
         match self {
             Self::Insert(insert) => {
@@ -29,7 +30,16 @@ impl Dml {
                 Some((&mut update.target, assigned(&mut update.assignments).collect(), &mut update.returning))
             }
             Self::Delete(delete) => Some((&mut delete.target, Vec::new(), &mut delete.returning)),
-            Self::Query(_) | Self::Merge(_) => None,
+            Self::Merge(merge) => {
+                let merge = &mut **merge;
+                let columns = merge.clauses.iter_mut().flat_map(|clause| match &mut clause.action {
+                    MergeAction::Insert { columns, .. } => columns.iter_mut().collect(),
+                    MergeAction::Update(assignments) => assigned(assignments).collect(),
+                    MergeAction::Delete | MergeAction::Nothing => Vec::new(),
+                });
+                Some((&mut merge.target, columns.collect(), &mut merge.returning))
+            }
+            Self::Query(_) => None,
         }
     }
 }

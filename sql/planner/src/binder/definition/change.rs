@@ -1,21 +1,20 @@
-//! INSERT, UPDATE and DELETE as stored definitions, in the body of a routine. The target is an entry like those of FROM. It always
+//! Data changes as stored definitions, in the body of a routine. The target is an entry like those of FROM. It always
 //! has an alias, and its relation and columns have identities.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::stored::{Dependency, identity};
-use alluvium_syntax::ast::{ConflictTarget, Dml, Expr, Ident, Pos, Select};
+use alluvium_syntax::ast::{ConflictTarget, Dml, Expr, ExprKind, Ident, MergeAction, Pos, Select};
+use alluvium_syntax::{VisitorMut, Walk};
 
-use super::recorder::unstorable;
+use super::recorder::Recorder;
 use super::rewrite::Rewrite;
 use super::{Numbering, number};
 
 impl Numbering {
     /// Numbers the target of a data change, and the row `excluded`.
     pub(super) fn number_targets(&mut self, statement: &mut Dml) -> Result<()> {
-        match statement {
-            Dml::Merge(_) => return Err(unstorable("MERGE")),
-            Dml::Insert(insert) => insert.on_conflict.iter_mut().for_each(|clause| clause.pos = self.next()),
-            _ => {}
+        if let Dml::Insert(insert) = statement {
+            insert.on_conflict.iter_mut().for_each(|clause| clause.pos = self.next());
         }
         if let Some((target, ..)) = statement.written_mut() {
             target.relation.name.pos = self.next();
@@ -27,38 +26,57 @@ impl Numbering {
 impl Rewrite<'_> {
     /// Gives the target of a data change its stored form. Returns the dependencies that the tree does not show.
     pub(super) fn store_target(&self, statement: &mut Dml) -> Result<Vec<Dependency>> {
-        let is_positional =
+        let mut is_positional =
             matches!(statement, Dml::Insert(insert) if insert.columns.is_empty() && insert.source.is_some());
+        if let Dml::Merge(merge) = statement {
+            for clause in &mut merge.clauses {
+                if let MergeAction::Insert { columns, values: Some(values), .. } = &mut clause.action {
+                    is_positional |= columns.is_empty();
+                    self.expand(values);
+                }
+            }
+        }
         let Some((target, columns, returning)) = statement.written_mut() else { return Ok(Vec::new()) };
         let entry = number(target.relation.name.pos).and_then(|number| self.recorder.entries.get(&number));
         let found = entry.and_then(|entry| {
-            Some((entry, self.context.catalog.table(identity::relation_of(entry.source.as_ref()?)?)?))
+            let oid = identity::relation_of(entry.source.as_ref()?)?;
+            Some((entry, oid, self.context.catalog.attributes(oid)?))
         });
-        let (entry, table) = found.ok_or_else(|| SqlError::internal("the target of a data change was not bound"))?;
-        target.relation.name = identity::relation(table.oid);
+        let (entry, oid, attributes) =
+            found.ok_or_else(|| SqlError::internal("the target of a data change was not bound"))?;
+        target.relation.name = identity::relation(oid);
         target.alias = Some(Ident::new(&entry.alias));
-        let mut written: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(|_| is_positional).collect();
-        let mut identify = |name: &Ident| {
-            let at = table.column(&name.name).ok_or_else(|| SqlError::internal("a written column does not exist"))?;
-            written.push(at);
-            Ok::<_, SqlError>(identity::column(table.oid, at))
-        };
+        let mut written: Vec<usize> = attributes.iter().map(|(at, ..)| *at).filter(|_| is_positional).collect();
         for column in columns {
-            column.column = identify(&column.column)?;
+            let found = attributes.iter().find(|(_, name, _)| *name == column.column.name);
+            let (at, ..) = found.ok_or_else(|| SqlError::internal("a written column does not exist"))?;
+            written.push(*at);
+            column.column = identity::column(oid, *at);
         }
         let mut list = Select { targets: std::mem::take(&mut returning.targets), ..Select::default() };
         self.expand_targets(&mut list);
         returning.targets = list.targets;
         if let Dml::Insert(insert) = statement
-            && let Some(ConflictTarget::Keys { keys, predicate }) =
+            && let Some(keys @ ConflictTarget::Keys { .. }) =
                 insert.on_conflict.as_mut().and_then(|it| it.target.as_mut())
         {
-            for key in keys {
-                let name = key.expr.as_name().filter(|_| predicate.is_none());
-                let name = name.ok_or_else(|| unstorable("ON CONFLICT with an expression or a condition"))?;
-                key.expr = Expr { pos: Pos::NONE, ..Expr::column(identify(name)?) };
-            }
+            keys.walk_mut(&mut Unqualified(self.recorder))?;
         }
-        Ok(written.into_iter().map(|at| Dependency::Column(table.oid, at)).collect())
+        Ok(written.into_iter().map(|at| Dependency::Column(oid, at)).collect())
+    }
+}
+
+/// Stores the columns of a conflict target without the alias of their table, which is not known there.
+struct Unqualified<'a>(&'a Recorder);
+
+impl VisitorMut for Unqualified<'_> {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let stored = number(expr.pos).and_then(|number| self.0.columns.get(&number));
+        if let Some(ExprKind::Column(column)) = stored.map(|stored| &stored.kind)
+            && let [_, name] = column.parts.as_slice()
+        {
+            *expr = Expr { pos: Pos::NONE, ..Expr::column(name.clone()) };
+        }
+        Ok(())
     }
 }

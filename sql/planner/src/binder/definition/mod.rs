@@ -6,6 +6,7 @@
 mod argument_fields;
 mod casts;
 mod change;
+mod implied_operators;
 mod prepare;
 mod recorder;
 mod rewrite;
@@ -85,7 +86,7 @@ impl Definer {
         bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
         written.walk_mut(&mut prepare::RepeatConstants)?;
-        // Each further round has fewer joins with an alias.
+        // Each further round has fewer joins with an alias, or fewer implied operators.
         loop {
             let (mut tree, mut numbering) = (written.clone(), Numbering::default());
             tree.walk_mut(&mut numbering)?;
@@ -95,6 +96,11 @@ impl Definer {
             let bound = bind(&mut binder, &tree);
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
             if let Err(error) = bound {
+                if let Some(number) = binder.recorder.as_ref().and_then(|recorder| recorder.to_write_out)
+                    && implied_operators::write_out(number, &tree, &mut written)?
+                {
+                    continue;
+                }
                 let mut joins = prepare::JoinsToSubqueries { alias: joined_row.as_deref().unwrap_or(""), found: false };
                 written.walk_mut(&mut joins)?;
                 if joins.found {

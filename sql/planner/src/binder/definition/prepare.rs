@@ -16,20 +16,34 @@ fn is_string(expr: &Expr) -> bool {
     matches!(expr.as_literal(), Some(Literal::String(_)))
 }
 
-fn connected(mut terms: Vec<Expr>, is_and: bool, pos: Pos) -> Expr {
+/// The AND or the OR of some terms.
+pub(super) fn connected(mut terms: Vec<Expr>, is_and: bool, pos: Pos) -> Expr {
     match terms.len() {
         1 => terms.remove(0),
         _ => Expr::new(if is_and { ExprKind::And(terms) } else { ExprKind::Or(terms) }, pos),
     }
 }
 
+/// A call of the operator of this symbol.
+pub(super) fn compare(left: &Expr, symbol: &str, right: &Expr, pos: Pos) -> Expr {
+    let op = OperatorName(QualifiedName::new(None, symbol));
+    Expr::new(ExprKind::Binary { left: Box::new(left.clone()), op, right: Box::new(right.clone()) }, pos)
+}
+
+/// The comparisons that BETWEEN stands for.
+pub(super) fn between(operand: &Expr, [low, high]: [&Expr; 2], negated: bool, symmetric: bool, pos: Pos) -> Expr {
+    let (above, below) = if negated { ("<", ">") } else { (">=", "<=") };
+    let within = |low: &Expr, high: &Expr| {
+        connected(vec![compare(operand, above, low, pos), compare(operand, below, high, pos)], !negated, pos)
+    };
+    let mut terms = vec![within(low, high)];
+    terms.extend(symmetric.then(|| within(high, low)));
+    connected(terms, negated, pos)
+}
+
 impl VisitorMut for RepeatConstants {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         let pos = expr.pos;
-        let compare = |left: &Expr, symbol: &str, right: &Expr| {
-            let op = OperatorName(QualifiedName::new(None, symbol));
-            Expr::new(ExprKind::Binary { left: Box::new(left.clone()), op, right: Box::new(right.clone()) }, pos)
-        };
         let has_string = |operand: &Expr| match &operand.kind {
             ExprKind::Row { fields, .. } => fields.iter().any(is_string) && !repeats(operand),
             _ => is_string(operand),
@@ -38,13 +52,7 @@ impl VisitorMut for RepeatConstants {
             ExprKind::Between { operand, low, high, negated, symmetric }
                 if has_string(operand) && !(*symmetric && (repeats(low) || repeats(high))) =>
             {
-                let (above, below) = if *negated { ("<", ">") } else { (">=", "<=") };
-                let within = |low: &Expr, high: &Expr| {
-                    connected(vec![compare(operand, above, low), compare(operand, below, high)], !*negated, pos)
-                };
-                let mut terms = vec![within(low, high)];
-                terms.extend(symmetric.then(|| within(high, low)));
-                connected(terms, *negated, pos)
+                between(operand, [low, high], *negated, *symmetric, pos)
             }
             ExprKind::InList { operand, list, negated } if has_string(operand) && list.len() > 1 => {
                 let is_alone = |item: &&Expr| !is_string(operand) || reads_column(item);
@@ -57,7 +65,9 @@ impl VisitorMut for RepeatConstants {
                     let list = constants.into_iter().cloned().collect();
                     terms.push(Expr::new(ExprKind::InList { operand: operand.clone(), list, negated: *negated }, pos));
                 }
-                terms.extend(alone.into_iter().map(|item| compare(operand, if *negated { "<>" } else { "=" }, item)));
+                terms.extend(
+                    alone.into_iter().map(|item| compare(operand, if *negated { "<>" } else { "=" }, item, pos)),
+                );
                 connected(terms, *negated, pos)
             }
             _ => return Ok(()),

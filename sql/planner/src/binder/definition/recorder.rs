@@ -95,6 +95,10 @@ pub struct Recorder {
     pub(super) casts: HashMap<usize, DataType>,
     /// The alias of a join whose whole row is read. Binding ends there, and is repeated with a subquery in the join's place.
     pub(super) joined_row: Option<String>,
+    /// Whether binding has just failed at a user-defined operator that has no name in the tree.
+    pub(super) has_implied_operator: std::cell::Cell<bool>,
+    /// The expression that implies it. Binding is repeated with its explicit form.
+    pub(super) to_write_out: Option<usize>,
     pub(super) implied: Vec<Dependency>,
     /// The user-defined function or operator that each name means; `None` for a built-in one.
     pub(super) routines: std::cell::RefCell<HashMap<usize, Option<Oid>>>,
@@ -215,6 +219,8 @@ impl Recorder {
             types: HashMap::new(),
             casts: HashMap::new(),
             joined_row: None,
+            has_implied_operator: Default::default(),
+            to_write_out: None,
             implied: Vec::new(),
             routines: Default::default(),
             extensions: Default::default(),
@@ -297,19 +303,29 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the row that a data change writes, or its row `excluded`.
-    pub(in crate::binder) fn record_target(&mut self, pos: Pos, item: &mut Item) -> Result<()> {
+    /// Notes the row of the table or view that a data change writes, or its row `excluded`.
+    pub(in crate::binder) fn record_target(&mut self, pos: Pos, oid: Oid, item: &mut Item) -> Result<()> {
         let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
-        let scan = match &item.columns {
-            ItemColumns::Table(scan) if self.context.catalog.table(scan.table.oid).is_some() => scan,
-            _ => return Err(unstorable("writing to a view")),
-        };
-        let (oid, entry) = (scan.table.oid, recorder.entries.entry(number).or_default());
-        (entry.source, entry.has_identities) = (Some(identity::relation(oid)), true);
-        for (at, _) in scan.table.live_columns() {
-            let reference = reference(vec![Ident::new(&entry.alias), identity::column(oid, at)], false);
-            recorder.origins.insert(scan.first + at, Origin { entry: number, reference, is_renamed: false });
+        let attributes = self.context.catalog.attributes(oid);
+        let attributes = attributes.ok_or_else(|| SqlError::internal("the target of a data change has no columns"))?;
+        if let ItemColumns::Listed(columns) = &mut item.columns {
+            // A view's columns can be computed, or repeat one of the table.
+            let own = columns.iter().map(|(name, scalar)| {
+                let id = self.columns.add(scalar.data_type(), name);
+                self.columns.describe_row(id, scalar);
+                (name.clone(), self.columns.scalar(id))
+            });
+            *columns = own.collect();
         }
+        let entry = recorder.entries.entry(number).or_default();
+        (entry.source, entry.has_identities) = (Some(identity::relation(oid)), true);
+        let mut positions = attributes.into_iter().map(|(at, ..)| at);
+        item.for_each_column(&mut |_, scalar| {
+            if let (Some(at), Scalar::Column { id, .. }) = (positions.next(), scalar) {
+                let reference = reference(vec![Ident::new(&entry.alias), identity::column(oid, at)], false);
+                recorder.origins.insert(id, Origin { entry: number, reference, is_renamed: false });
+            }
+        });
         item.entry = Some(EntryId { number, relation: Some(oid) });
         Ok(())
     }
@@ -422,7 +438,10 @@ impl Binder<'_> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         match number(pos).map(|number| *recorder.routines.borrow_mut().entry(number).or_insert(oid)) {
             Some(known) if known != oid => Err(unstorable("comparing rows by a user-defined operator")),
-            None if oid.is_some() => Err(unstorable("a user-defined operator that IN, CASE or other syntax implies")),
+            None if oid.is_some() => {
+                recorder.has_implied_operator.set(true);
+                Err(unstorable("a user-defined operator that is implied by USING, or for a row or a volatile operand,"))
+            }
             _ => Ok(()),
         }
     }

@@ -71,7 +71,8 @@ impl Rewrite<'_> {
         }
     }
 
-    fn expand(&self, list: &mut Vec<Expr>) {
+    /// Writes out the stars of a list of values.
+    pub(super) fn expand(&self, list: &mut Vec<Expr>) {
         for expr in std::mem::take(list) {
             match self.expansion(&expr) {
                 Some(columns) => list.extend(columns.into_iter().map(|(_, column)| column)),

@@ -32,7 +32,10 @@ impl Binder<'_> {
         self.in_stored |= expr.pos.is_stored();
         let bound = self
             .nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)));
-        let bound = bound.inspect(|scalar| self.record_type(expr, scalar));
+        match &bound {
+            Ok(scalar) => self.record_type(expr, scalar),
+            Err(_) => self.record_failure(expr, scope),
+        }
         self.in_stored = outside;
         bound
     }

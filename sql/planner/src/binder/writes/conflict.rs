@@ -31,7 +31,17 @@ impl Binder<'_> {
         let table = &target.table;
         let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into(), inherit: false };
         let mut seen = self.seen(target, &excluded, "excluded", true)?;
-        self.record_target(clause.pos, &mut seen.item)?;
+        self.record_target(clause.pos, target.oid(), &mut seen.item)?;
+        if let Some(ConflictTarget::Keys { keys, predicate }) =
+            clause.target.as_ref().filter(|_| self.recorder.is_some())
+        {
+            // The arbiter is chosen by another binder, which records nothing.
+            let level = Level::default();
+            let scope = Scope { namespace: row, parent, level: &level, clause: Clause::Where };
+            for expr in keys.iter().map(|key| &key.expr).chain(predicate) {
+                self.expr(expr, &scope)?;
+            }
+        }
         let opened = self.open_target(target, &seen, &excluded, &[]);
         let mut choice = None;
         let arbiter = match &clause.target {

@@ -89,7 +89,7 @@ impl Binder<'_> {
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
         let mut seen = self.seen(&target, &scan, &visible, alias.is_some())?;
-        self.record_target(relation.name.pos, &mut seen.item)?;
+        self.record_target(relation.name.pos, target.oid(), &mut seen.item)?;
         let privilege = if write == Write::Delete { Privilege::Delete } else { Privilege::Update };
         let opened = self.open_target(&target, &seen, &scan, &[privilege]);
         let mut namespace = Namespace { items: vec![seen.item.clone()], merged: None };

@@ -36,7 +36,7 @@ impl Binder<'_> {
             Scan { table: table.clone(), first: row_first, alias: alias.clone(), inherit: table.is_partitioned() };
         let excluded_first = self.columns.add_table(&table, "excluded");
         let mut seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
-        self.record_target(insert.target.relation.name.pos, &mut seen.item)?;
+        self.record_target(insert.target.relation.name.pos, target.oid(), &mut seen.item)?;
         let opened = self.open_target(&target, &seen, &row, &[Privilege::Insert]);
         let columns = self.insert_columns(&insert.columns, &target)?;
         let overriding = insert.overriding;

@@ -23,7 +23,8 @@ impl Binder<'_> {
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
         let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
-        let seen = self.seen(&target, &scan, &visible, alias.is_some())?;
+        let mut seen = self.seen(&target, &scan, &visible, alias.is_some())?;
+        self.record_target(relation.name.pos, target.oid(), &mut seen.item)?;
         let opened = self.open_target(&target, &seen, &scan, &write.privileges());
         // The owners of views need the privilege of each action, also of one that names no column.
         self.write_columns(&target, opened, write, &[]);

@@ -55,7 +55,7 @@ impl Seen {
 
 impl WriteTarget {
     /// The relation that the statement names: the table, or the outermost view.
-    fn oid(&self) -> Oid {
+    pub fn oid(&self) -> Oid {
         self.layers.first().map_or(self.table.oid, |layer| layer.view.oid)
     }
 
