@@ -643,7 +643,8 @@ fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, options: &Expl
         line.push_str(&format!("  (cost={startup:.2}..{total:.2} rows={:.0} width={width})", rows.max(0.0)));
     }
     if let Some((startup, total, rows, loops)) = shown.actual {
-        line.push_str(&format!(" (actual time={startup:.3}..{total:.3} rows={rows:.0} loops={loops})"));
+        let time = if options.timing { format!("time={startup:.3}..{total:.3} ") } else { String::new() };
+        line.push_str(&format!(" (actual {time}rows={rows:.0} loops={loops})"));
     } else if shown.never_run {
         line.push_str(" (never executed)");
     }
@@ -681,8 +682,10 @@ fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Valu
         node.insert("Plan Width".into(), json!(width));
     }
     if let Some((startup, total, rows, loops)) = shown.actual {
-        node.insert("Actual Startup Time".into(), json!(startup));
-        node.insert("Actual Total Time".into(), json!(total));
+        if options.timing {
+            node.insert("Actual Startup Time".into(), json!(startup));
+            node.insert("Actual Total Time".into(), json!(total));
+        }
         node.insert("Actual Rows".into(), json!(rows.round() as i64));
         node.insert("Actual Loops".into(), json!(loops));
     }
