@@ -12,9 +12,9 @@ use alluvium_types::{DataType, Datum, Record, RowType, text};
 
 use crate::interpreter::Typed;
 
-/// A value as one of another type.
+/// A value as one of another type, by an assignment cast or else through text. The rules of a domain are checked.
 #[inline]
-pub(crate) fn convert(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
+pub fn convert(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
     if from == to { Ok(value) } else { convert_other(value, from, to, eval) }
 }
 

@@ -35,6 +35,7 @@ mod result;
 mod sql;
 mod trigger;
 
+pub use convert::convert;
 pub use frame::CallStack;
 pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};

@@ -255,7 +255,7 @@ impl Function {
             collation: None,
             body: match self.kind {
                 RoutineKind::Aggregate => RoutineBody::Aggregate(None),
-                _ if self.returns_set => RoutineBody::Table { expands: false },
+                _ if self.returns_set => RoutineBody::Table { expands: false, in_select_list: false },
                 _ => RoutineBody::Scalar,
             },
         }

@@ -3,6 +3,7 @@
 mod frame;
 mod sql_body;
 mod sql_result;
+mod sql_set;
 
 use std::sync::Arc;
 
@@ -27,6 +28,16 @@ pub(crate) struct Invocation<'a> {
     pub eval: &'a EvalContext,
 }
 
+impl Invocation<'_> {
+    /// The data that the routine's statements see.
+    fn snapshot(&self) -> Snapshot {
+        match self.function.volatility {
+            Volatility::Volatile => Snapshot::PerStatement,
+            _ => Snapshot::Caller(self.eval.statement.clone()),
+        }
+    }
+}
+
 /// Takes each value of a set.
 pub(crate) type Emit<'a> = &'a mut dyn FnMut(Datum) -> Result<()>;
 
@@ -34,12 +45,8 @@ impl Runner {
     /// Runs a routine for a running statement. The result has the type of the call, and a row is a [`Datum::Record`]. The values
     /// of a set go to `emit` instead.
     pub fn invoke(&self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
-        let snapshot = match invocation.function.volatility {
-            Volatility::Volatile => Snapshot::PerStatement,
-            _ => Snapshot::Caller(invocation.eval.statement.clone()),
-        };
         self.context.in_routine(invocation.function, || {
-            Nested::new(self.clone(), invocation.eval, snapshot).run_routine(invocation, emit)
+            Nested::new(self.clone(), invocation.eval, invocation.snapshot()).run_routine(invocation, emit)
         })
     }
 }
@@ -134,7 +141,7 @@ impl SessionContext {
         self.routine_runner()?.invoke(&Invocation { function: &function, call, args, eval }, &mut no_set)
     }
 
-    /// Runs a function to its end, and keeps its rows.
+    /// Runs a function to its end, and keeps its rows. In a select list, a function in SQL runs as its rows are read.
     pub(super) fn open_function(
         self: Arc<Self>,
         call: &Routine,
@@ -142,10 +149,15 @@ impl SessionContext {
         eval: &EvalContext,
     ) -> Result<FunctionRows> {
         let function = self.callable(call)?;
+        let is_skipped = function.strict && args.iter().any(Datum::is_null);
+        let is_listed = matches!(call.body, RoutineBody::Table { in_select_list: true, .. });
+        if is_listed && function.language == Language::Sql && !is_skipped {
+            return Ok(Box::new(sql_set::SqlSet::open(self, function, call, args, eval)?));
+        }
         let (work_mem_bytes, space) = self.work_space();
         let mut rows = Spool::new(work_mem_bytes, &space);
         let mut emit = |value: Datum| rows.push(row_of(value, call)?);
-        let value = match function.strict && args.iter().any(Datum::is_null) {
+        let value = match is_skipped {
             true => Datum::Null,
             false => self.routine_runner()?.invoke(&Invocation { function: &function, call, args, eval }, &mut emit)?,
         };
@@ -169,7 +181,7 @@ impl SessionContext {
 
 /// The row that a function scan makes of a value.
 fn row_of(value: Datum, call: &Routine) -> Result<Row> {
-    let (RoutineBody::Table { expands: true }, Some(row_type)) = (&call.body, &call.row_type) else {
+    let (RoutineBody::Table { expands: true, .. }, Some(row_type)) = (&call.body, &call.row_type) else {
         return Ok(vec![value]);
     };
     match value {

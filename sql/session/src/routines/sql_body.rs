@@ -7,13 +7,13 @@ use alluvium_catalog::{Catalog, Function};
 use alluvium_planner::binder::Variables;
 use alluvium_syntax::Print;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
-use alluvium_types::functions::Routine;
+use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
 use parking_lot::Mutex;
 
 use super::sql_result::ResultForm;
 use super::{Emit, Invocation};
-use crate::nested::{Nested, NestedStatement};
+use crate::nested::{Nested, NestedRows, NestedStatement};
 
 /// The most combinations of argument types whose plans a polymorphic function keeps.
 const MAX_VARIANTS: usize = 16;
@@ -92,46 +92,63 @@ pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<(
 
 /// Runs a body.
 pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
+    let Invocation { function, call, .. } = *invocation;
+    let Some(mut last) = start(nested, invocation)? else { return Ok(Datum::Null) };
+    while let Some(value) = last.next(function, call)? {
+        if !function.returns_set {
+            return Ok(value);
+        }
+        emit(value).map_err(|error| in_statement(error, function, last.number))?;
+    }
+    Ok(Datum::Null)
+}
+
+/// The statement that gives a body's result, while its rows are read.
+pub(super) struct LastStatement {
+    rows: NestedRows,
+    form: ResultForm,
+    eval: Arc<EvalContext>,
+    /// Its position in the body, from 1.
+    number: usize,
+}
+
+impl LastStatement {
+    /// The value that its next row gives.
+    pub fn next(&mut self, function: &Function, call: &Routine) -> Result<Option<Datum>> {
+        let mut row = Row::new();
+        let found = self.rows.next(&mut row);
+        let value = found.and_then(|found| found.then(|| self.form.value(row, call, &self.eval)).transpose());
+        value.map_err(|error| in_statement(error, function, self.number))
+    }
+}
+
+/// Runs the statements of a body, except that the last one only starts if it gives a result.
+pub(super) fn start(nested: &mut Nested<'_>, invocation: &Invocation<'_>) -> Result<Option<LastStatement>> {
     let Invocation { function, call, args, .. } = *invocation;
     let starting = |error| in_function(error, function, " during startup");
     let statements = statements(nested, function, call).map_err(starting)?;
     if statements.is_empty() {
-        return ResultForm::of(function, call, None, &nested.eval).map(|_| Datum::Null).map_err(starting);
+        return ResultForm::of(function, call, None, &nested.eval).map(|_| None).map_err(starting);
     }
-    let (values, mut result) = (Arc::<[Datum]>::from(args), Datum::Null);
-    for (at, statement) in statements.iter().enumerate() {
-        let returns = (at + 1 == statements.len()).then_some((&**function, call));
-        result = run(nested, statement, &values, returns, emit)
-            .map_err(|error| in_function(error, function, &format!(" statement {}", at + 1)))?;
+    let values = Arc::<[Datum]>::from(args);
+    for (statement, number) in statements.iter().zip(1..) {
+        let located = |error| in_statement(error, function, number);
+        // A procedure that this one calls cannot end the transaction.
+        let rows = match statement.parsed.ast {
+            Statement::Call(_) | Statement::Do(_) => nested.inner(false).run(statement, Arc::clone(&values)),
+            _ => nested.run(statement, Arc::clone(&values)),
+        };
+        let mut rows = rows.map_err(located)?;
+        if number == statements.len() && call.result != DataType::VOID {
+            let form = ResultForm::of(function, call, rows.columns.as_deref(), &nested.eval).map_err(located)?;
+            return Ok(Some(LastStatement { rows, form, eval: Arc::clone(&nested.eval), number }));
+        }
+        let mut row = Row::new();
+        while rows.next(&mut row).map_err(located)? {}
     }
-    Ok(result)
+    Ok(None)
 }
 
-/// Runs one statement. `returns` is the call whose result it gives, if it is the last.
-fn run(
-    nested: &mut Nested<'_>,
-    statement: &NestedStatement,
-    values: &Arc<[Datum]>,
-    returns: Option<(&Function, &Routine)>,
-    emit: Emit<'_>,
-) -> Result<Datum> {
-    // A procedure that this one calls cannot end the transaction.
-    let mut rows = match statement.parsed.ast {
-        Statement::Call(_) | Statement::Do(_) => nested.inner(false).run(statement, Arc::clone(values))?,
-        _ => nested.run(statement, Arc::clone(values))?,
-    };
-    let (mut row, eval) = (Row::new(), &nested.eval);
-    let Some((function, call)) = returns.filter(|(_, call)| call.result != DataType::VOID) else {
-        while rows.next(&mut row)? {}
-        return Ok(Datum::Null);
-    };
-    let form = ResultForm::of(function, call, rows.columns.as_deref(), eval)?;
-    while rows.next(&mut row)? {
-        let value = form.value(std::mem::take(&mut row), call, eval)?;
-        if !function.returns_set {
-            return Ok(value);
-        }
-        emit(value)?;
-    }
-    Ok(Datum::Null)
+fn in_statement(error: SqlError, function: &Function, number: usize) -> SqlError {
+    in_function(error, function, &format!(" statement {number}"))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Function, RoutineKind};
+use alluvium_catalog::{Catalog, Function, RoutineKind};
 use alluvium_executor::table::check_domain;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::cast::{CastContext, can_cast, cast};
@@ -22,13 +22,22 @@ pub(super) enum ResultForm {
     Fields(Arc<RowType>),
 }
 
-fn is_assignable(from: DataType, to: DataType) -> bool {
-    can_cast(from, to, CastContext::Assignment)
+fn has_user_cast(from: DataType, to: DataType, eval: &EvalContext) -> bool {
+    let catalog = Catalog::of_types(eval).filter(|catalog| catalog.has_casts());
+    let found = catalog.and_then(|catalog| catalog.cast_between(from, to.beneath()));
+    found.is_some_and(|found| found.context <= CastContext::Assignment)
+}
+
+fn is_assignable(from: DataType, to: DataType, eval: &EvalContext) -> bool {
+    can_cast(from, to, CastContext::Assignment) || has_user_cast(from, to, eval)
 }
 
 fn assign(value: Datum, from: DataType, to: DataType, eval: &EvalContext) -> Result<Datum> {
     if from == to {
         return Ok(value);
+    }
+    if has_user_cast(from, to, eval) {
+        return alluvium_plpgsql::convert(value, from, to, eval);
     }
     let value = if value.is_null() { value } else { cast(&value, from, to, false, eval)? };
     check_domain(&value, to, eval).map(|()| value)
@@ -54,19 +63,19 @@ impl ResultForm {
         };
         match columns {
             [only] if call.result.is_record() => {
-                let is_row = only.data_type.is_record() && is_assignable(only.data_type, call.result);
+                let is_row = only.data_type.is_record() && is_assignable(only.data_type, call.result, eval);
                 if is_row && function.kind != RoutineKind::Procedure {
                     return Ok(Self::Row);
                 }
             }
             _ if call.result.is_record() => {}
-            [only] if is_assignable(only.data_type, call.result) => return Ok(Self::Value(only.data_type)),
+            [only] if is_assignable(only.data_type, call.result, eval) => return Ok(Self::Value(only.data_type)),
             [only] => return mismatch(&format!("Actual return type is {}.", name(only.data_type))),
             _ => return mismatch("Final statement must return exactly one column."),
         }
         if let Some(wanted) = &call.row_type {
             for (at, (column, (_, to))) in columns.iter().zip(&wanted.columns).enumerate() {
-                if !is_assignable(column.data_type, *to) {
+                if !is_assignable(column.data_type, *to, eval) {
                     let (from, to) = (name(column.data_type), name(*to));
                     return mismatch(&format!("Final statement returns {from} instead of {to} at column {}.", at + 1));
                 }
@@ -115,7 +124,7 @@ fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalCon
     }
     let mut fields = Row::with_capacity(count);
     for ((value, (_, from)), (_, to)) in values.into_iter().zip(&given.columns).zip(&wanted.columns) {
-        if !is_assignable(*from, *to) {
+        if !is_assignable(*from, *to, eval) {
             let (from, to, at) = (from.name(eval), to.name(eval), fields.len() + 1);
             return mismatch(format!("Returned type {from} at ordinal position {at}, but query expects {to}."));
         }

@@ -35,8 +35,9 @@ pub(crate) fn builtin_operator(symbol: &str, left: Option<DataType>, right: Data
 pub(crate) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Result<Option<ResolvedTable>> {
     let Some(resolved) = overloads.table_function(args)? else { return Ok(None) };
     let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
+    let domain = args.first().and_then(|array| array.element()).filter(|element| element.is_domain() && !element.array);
     let columns = resolved.function.columns().into_iter().map(|(_, data_type)| match data_type.base {
-        BaseType::AnyElement => element.bare(),
+        BaseType::AnyElement => domain.unwrap_or(element.bare()),
         BaseType::AnyRange => resolved.result,
         _ => data_type,
     });

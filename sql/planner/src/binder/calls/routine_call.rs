@@ -45,7 +45,7 @@ pub(crate) struct BoundCall<'a> {
     pub args: Vec<Scalar>,
 }
 
-fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> {
+pub(crate) fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> {
     FunctionRef::routine(&Arc::new(routine))
         .ok_or_else(|| SqlError::internal("a call does not match the kind of its routine"))
 }
@@ -107,6 +107,7 @@ impl<'c> Binder<'c> {
             let message = format!("set-returning functions are not allowed in {}", scope.clause.name());
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        routine.body = RoutineBody::Table { expands: false, in_select_list: true };
         let column = self.columns.add(data_type, &routine.name);
         self.columns.rows.extend(routine.row_type.clone().map(|row_type| (column, row_type)));
         let row_type = Arc::new(RowType::anonymous([data_type]));
@@ -165,7 +166,8 @@ impl<'c> Binder<'c> {
         columns.extend(ordinality.then(|| ("ordinality".to_owned(), DataType::INT8)));
         let ids: Vec<_> = columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
         let columns = columns.into_iter().zip(&ids).map(|((name, _), id)| (name, self.columns.scalar(*id))).collect();
-        let function = reference(Routine { body: RoutineBody::Table { expands }, row_type, ..routine })?;
+        let function =
+            reference(Routine { body: RoutineBody::Table { expands, in_select_list: false }, row_type, ..routine })?;
         let rel = Rel::Function { function, args, ordinality, columns: ids, alias: visible.clone() };
         let (rel, mut names) = self.function_entry(rel, columns, ordinality, visible, alias)?;
         names.items[0].is_value &= !expands;

@@ -44,6 +44,12 @@ impl Binder<'_> {
             let converted = self.apply_cast(cast, scalar, to, context)?;
             return self.convert(converted, to, context);
         }
+        if !from.same_type(to)
+            && let Some(cast) = self.element_cast(from, to, context)
+        {
+            let converted = self.apply_element_cast(cast, scalar, to, context)?;
+            return self.convert(converted, to, context);
+        }
         if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
             return self.convert(relabel(scalar, from.beneath()), to, context);
         }
@@ -222,7 +228,7 @@ impl Binder<'_> {
     /// The type that several expressions agree on.
     pub(crate) fn common_type(&mut self, scalars: &[Scalar], clause: &str) -> Result<DataType> {
         let types: Vec<DataType> = scalars.iter().map(Scalar::data_type).collect();
-        alluvium_types::functions::common_type(&types, clause, &self.context.eval)
+        self.common_type_of(&types, clause)
     }
 
     /// Coerces all to their common type.

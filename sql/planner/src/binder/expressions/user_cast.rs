@@ -2,12 +2,13 @@
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{Cast, CastMethod, Catalog};
-use alluvium_types::cast::CastContext as Context;
+use alluvium_types::cast::{CastContext as Context, can_cast};
+use alluvium_types::functions::{Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 
 use super::coerce::relabel;
 use crate::binder::Binder;
-use crate::binder::calls::routine_call::scalar_function;
+use crate::binder::calls::routine_call::{reference, scalar_function};
 use crate::logical::scalar::Scalar;
 
 impl<'c> Binder<'c> {
@@ -25,6 +26,61 @@ impl<'c> Binder<'c> {
     pub(crate) fn implicit_casts(&self) -> Vec<(DataType, DataType)> {
         let casts = self.cast_catalog().into_iter().flat_map(|catalog| catalog.casts());
         casts.filter(|cast| cast.context == Context::Implicit).map(|cast| (cast.source, cast.target)).collect()
+    }
+
+    /// The type that the branches of a UNION, a CASE or the like agree on. 42804 if they are of different categories.
+    pub(crate) fn common_type_of(&self, types: &[DataType], construct: &str) -> Result<DataType> {
+        let common = alluvium_types::functions::common_type(types, construct, &self.context.eval)?;
+        let is_implicit =
+            |from, to| can_cast(from, to, Context::Implicit) || self.user_cast(from, to, Context::Implicit).is_some();
+        Ok(types.iter().fold(common, |chosen, other| {
+            let widens = self.user_cast(chosen, *other, Context::Implicit).is_some() && !is_implicit(*other, chosen);
+            if widens && !chosen.is_preferred() { other.bare() } else { chosen }
+        }))
+    }
+
+    /// The user-defined cast of the elements of two array types that is allowed in a context.
+    pub(crate) fn element_cast(&self, from: DataType, to: DataType, context: Context) -> Option<&'c Cast> {
+        let (from, to) = (from.element().filter(|_| from.array)?, to.element().filter(|_| to.array)?);
+        self.user_cast(from, to, context).filter(|_| !from.array && !to.array)
+    }
+
+    /// Converts an array by the cast of its elements.
+    pub(crate) fn apply_element_cast(
+        &mut self,
+        cast: &Cast,
+        array: Scalar,
+        to: DataType,
+        context: Context,
+    ) -> Result<Scalar> {
+        let (from, target) = (array.data_type(), cast.target.to_array());
+        let mut converted =
+            self.apply_cast(cast, Scalar::Parameter { index: 0, data_type: cast.source }, to, context)?;
+        while let Scalar::Cast { expr, .. } = converted {
+            converted = *expr;
+        }
+        let Scalar::Call { function, mut args, .. } = converted else {
+            let text = Scalar::Cast { expr: Box::new(array), to: DataType::TEXT.to_array(), explicit: true };
+            return Ok(Scalar::Cast { expr: Box::new(text), to: target, explicit: true });
+        };
+        args[0] = array;
+        let types: Vec<DataType> = [from].into_iter().chain(function.args().iter().skip(1).copied()).collect();
+        let routine = Routine {
+            oid: function.oid().unwrap_or_default(),
+            name: function.name().to_owned(),
+            operator: None,
+            args: types.clone(),
+            parameters: types,
+            result: target,
+            row_type: None,
+            strict: true,
+            volatility: function.volatility(),
+            leakproof: false,
+            cost: function.cost(),
+            collation: None,
+            body: RoutineBody::EachElement(function),
+        };
+        Ok(Scalar::Call { function: reference(routine)?, args, data_type: target })
     }
 
     /// Converts a value by a user-defined cast. The result has no modifier.

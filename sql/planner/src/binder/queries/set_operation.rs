@@ -66,9 +66,7 @@ impl Binder<'_> {
             } else if pair[0] == pair[1] && !pair[0].is_unknown() {
                 pair[0]
             } else {
-                alluvium_types::functions::common_type(&pair, name, &self.context.eval)
-                    .map_err(|error| self.place(error, right_item(at)))?
-                    .bare()
+                self.common_type_of(&pair, name).map_err(|error| self.place(error, right_item(at)))?.bare()
             };
             if !(all && op == SetOperator::Union) {
                 super::order::require_equality(common, &self.context.eval)?;

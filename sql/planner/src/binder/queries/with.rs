@@ -159,9 +159,6 @@ impl Binder<'_> {
                 _ => Ok(bound),
             }
         };
-        if whole.with.is_some() && self.recorder.is_some() {
-            return Err(SqlError::unsupported("WITH at the head of a recursive query in a stored definition"));
-        }
         let base = term_of(self, left)?;
         let types: Vec<DataType> = base
             .output
@@ -197,7 +194,7 @@ impl Binder<'_> {
             if found.is_unknown() || crate::binder::calls::resolve::is_relabelling(found, *base) {
                 continue;
             }
-            let overall = alluvium_types::functions::common_type(&[*base, found], "UNION", &self.context.eval)?;
+            let overall = self.common_type_of(&[*base, found], "UNION")?;
             if !overall.same_type(*base) {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,

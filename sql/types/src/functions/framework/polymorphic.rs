@@ -16,8 +16,36 @@ pub struct Polymorphic {
 struct Family {
     element: Option<DataType>,
     range: Option<RangeTypes>,
+    domain: Domain,
     /// Whether the signature has the family's `nonarray` type.
     refuses_arrays: bool,
+}
+
+/// The domain that all arguments of a family have, as themselves or as their elements.
+#[derive(Clone, Copy, Debug, Default)]
+enum Domain {
+    #[default]
+    Open,
+    Common(DataType),
+    None,
+}
+
+impl Domain {
+    /// Adds an argument. An untyped one has not been checked against the domain, and functions of rows, enums and ranges make new values.
+    fn with(self, want: BaseType, given: DataType) -> Self {
+        use BaseType::*;
+        let offered = match want {
+            Any => return self,
+            AnyArray | AnyCompatibleArray => given.element(),
+            AnyElement | AnyNonArray | AnyCompatible | AnyCompatibleNonArray => Some(given),
+            _ => None,
+        };
+        match (self, offered.filter(|of| of.is_domain() && !of.array && of.base != Record)) {
+            (Self::Open, Some(domain)) => Self::Common(domain),
+            (Self::Common(known), Some(domain)) if known.custom == domain.custom => self,
+            _ => Self::None,
+        }
+    }
 }
 
 /// The types that belong to a range or multirange type; `None` for any other type.
@@ -48,6 +76,7 @@ impl Polymorphic {
             let is_compatible = want.base.is_compatible_family();
             let family = if is_compatible { &mut found.compatible } else { &mut found.simple };
             family.refuses_arrays |= matches!(want.base, AnyNonArray | AnyCompatibleNonArray);
+            family.domain = family.domain.with(want.base, *given);
             let offered = match want.base {
                 _ if given.is_unknown() => continue,
                 Any => continue,
@@ -87,6 +116,12 @@ impl Polymorphic {
         match want.base {
             Any if given.is_unknown() => DataType::TEXT,
             Any => given,
+            AnyElement | AnyNonArray | AnyCompatible | AnyCompatibleNonArray
+                if let Domain::Common(domain) = family.domain =>
+            {
+                domain
+            }
+            AnyArray | AnyCompatibleArray if let Domain::Common(domain) = family.domain => domain.array_type(),
             AnyElement | AnyEnum | AnyNonArray | AnyCompatible | AnyCompatibleNonArray => {
                 family.element.unwrap_or(DataType::TEXT)
             }

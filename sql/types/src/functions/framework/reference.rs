@@ -320,7 +320,7 @@ impl TableFunctionRef {
         match &self.0 {
             Target::Builtin { function, .. } => function.columns.to_vec(),
             Target::Routine(routine) => match (&routine.body, &routine.row_type) {
-                (RoutineBody::Table { expands: true }, Some(row_type)) => {
+                (RoutineBody::Table { expands: true, .. }, Some(row_type)) => {
                     row_type.columns.iter().map(|(name, of)| (name.as_str(), *of)).collect()
                 }
                 _ => vec![(routine.name.as_str(), routine.result)],
@@ -347,6 +347,7 @@ fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Res
     match &routine.body {
         RoutineBody::Scalar => Arc::clone(&context.session).call_routine(routine, args, context),
         RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
+        RoutineBody::EachElement(function) => super::routine::each_element(function, routine.result, context, args),
         RoutineBody::Procedure { .. } => {
             Ok(Record::datum(&Arc::new(RowType::anonymous(routine.args.iter().copied())), args.to_vec()))
         }

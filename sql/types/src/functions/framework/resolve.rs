@@ -69,10 +69,10 @@ pub(crate) fn operator(
     casts: Casts<'_>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
-    // An untyped operand is first taken to be of the other's type, without its modifier.
+    // An untyped operand is first taken to be of the other's type, without its modifier and its domain.
     let assumed: Vec<DataType> = match given.as_slice() {
-        [left, right] if left.is_unknown() && !right.is_unknown() => vec![right.with_modifier(-1), *right],
-        [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, left.with_modifier(-1)],
+        [left, right] if left.is_unknown() && !right.is_unknown() => vec![right.bare(), *right],
+        [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, left.bare()],
         _ => given.clone(),
     };
     // An operator of all arrays yields to one that an extension declares for an array of its own type.

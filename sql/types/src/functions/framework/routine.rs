@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::{memory, supervision};
 
 use crate::functions::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
-use crate::{DataType, Datum, RowType};
+use crate::{Array, DataType, Datum, RowType};
 
 /// A function of the catalog as one call uses it. The binder resolves its polymorphic types; before that it is a candidate with
 /// the declared ones. The body is looked up by OID when the call runs.
@@ -47,9 +48,13 @@ pub enum RoutineBody {
     Table {
         /// Whether the fields of each value are the columns. Otherwise the value is the only column.
         expands: bool,
+        /// Whether the call is in a select list, where the function need not run to its end, and not in FROM.
+        in_select_list: bool,
     },
     /// An operator over a built-in function.
     Builtin(FunctionRef),
+    /// A cast of an array: the function is called for each element, with the other arguments unchanged.
+    EachElement(FunctionRef),
     /// An aggregate. A candidate has no steps yet.
     Aggregate(Option<Arc<AggregateSteps>>),
     /// The procedure of a CALL. Its value is the row of its arguments: the session runs it when their query has ended.
@@ -77,7 +82,10 @@ impl Routine {
     /// The kind of its body.
     pub fn kind(&self) -> FunctionKind {
         match self.body {
-            RoutineBody::Scalar | RoutineBody::Builtin(_) | RoutineBody::Procedure { .. } => FunctionKind::Scalar,
+            RoutineBody::Scalar
+            | RoutineBody::Builtin(_)
+            | RoutineBody::EachElement(_)
+            | RoutineBody::Procedure { .. } => FunctionKind::Scalar,
             RoutineBody::Aggregate(_) => FunctionKind::Aggregate,
             RoutineBody::Table { .. } => FunctionKind::Table,
         }
@@ -89,6 +97,30 @@ impl Routine {
         let operator = self.operator.is_some();
         Signature { name: &self.name, operator, args: &self.args, variadic: false, result, strict, volatility }
     }
+}
+
+/// The call of a [`RoutineBody::EachElement`]. The result has the dimensions of the first argument.
+pub(super) fn each_element(
+    function: &FunctionRef,
+    result: DataType,
+    context: &EvalContext,
+    args: &[Datum],
+) -> Result<Datum> {
+    let (Some(Datum::Array(array)), Some(element)) = (args.first(), result.element()) else {
+        return Err(SqlError::internal("a cast of elements is applied to a value that is no array"));
+    };
+    let mut converted = Array { element, dimensions: array.dimensions.clone(), elements: Vec::new() };
+    let (mut args, mut bytes) = (args.to_vec(), 0);
+    for given in &array.elements {
+        supervision::poll()?;
+        args[0] = given.clone();
+        let is_skipped = given.is_null() && function.is_strict();
+        let value = if is_skipped { Datum::Null } else { function.call(context, &args, function.args())? };
+        bytes += size_of::<Datum>() + value.heap_bytes();
+        memory::check_value_bytes(bytes)?;
+        converted.elements.push(value);
+    }
+    Ok(Datum::Array(Arc::new(converted)))
 }
 
 impl std::fmt::Debug for Routine {

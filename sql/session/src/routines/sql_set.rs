@@ -1,0 +1,58 @@
+//! The rows of a set-returning function in SQL that a select list calls. Its last query runs only as far as they are read.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::Function;
+use alluvium_types::functions::{EvalContext, Routine};
+use alluvium_types::{Datum, Row};
+
+use super::sql_body::{self, LastStatement};
+use super::{Invocation, row_of};
+use crate::SessionContext;
+use crate::nested::Nested;
+
+/// See the module's header.
+pub(super) struct SqlSet {
+    context: Arc<SessionContext>,
+    function: Arc<Function>,
+    call: Routine,
+    /// `None` after the last row or an error.
+    last: Option<LastStatement>,
+}
+
+impl SqlSet {
+    /// Runs the statements before the last one, and starts that.
+    pub fn open(
+        context: Arc<SessionContext>,
+        function: Arc<Function>,
+        call: &Routine,
+        args: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<Self> {
+        let invocation = Invocation { function: &function, call, args, eval };
+        let runner = Arc::clone(&context).routine_runner()?;
+        let last = context.in_routine(&function, || {
+            sql_body::start(&mut Nested::new(runner, eval, invocation.snapshot()), &invocation)
+        })?;
+        Ok(Self { context, function, call: call.clone(), last })
+    }
+
+    /// The caller runs between two rows, so each has a frame of its own, with the routine's role and settings.
+    fn fetch(&self, last: &mut LastStatement) -> Result<Option<Row>> {
+        Arc::clone(&self.context).routine_runner()?;
+        let value = self.context.in_routine(&self.function, || last.next(&self.function, &self.call))?;
+        value.map(|value| row_of(value, &self.call)).transpose()
+    }
+}
+
+impl Iterator for SqlSet {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Result<Row>> {
+        let mut last = self.last.take()?;
+        let row = self.fetch(&mut last).transpose()?;
+        self.last = row.is_ok().then_some(last);
+        Some(row)
+    }
+}
