@@ -50,7 +50,7 @@ const SLOW_WRITE_MS: u64 = 200;
 const TELL_FOLLOWERS_AFTER: Duration = Duration::from_millis(5);
 /// Between two looks at where the writers are.
 const WRITERS_PAUSE: Duration = Duration::from_secs(2);
-/// Limit of [`LogStore::resign`]: one election timeout, after which Raft gives a transfer up.
+/// Limit of [`LogStore::resign`]: more than the election timeout, after which Raft gives a transfer up.
 const RESIGN_WITHIN: Duration = Duration::from_secs(1);
 /// Interval at which it looks for the new leader.
 const RESIGN_POLL: Duration = Duration::from_millis(5);
@@ -118,8 +118,8 @@ impl LogStoreConfig {
             retention_bytes: 0,
             budget_bytes: u64::MAX,
             tick_ms: 50,
-            election_ticks: 20,
-            heartbeat_ticks: 4,
+            election_ticks: 14,
+            heartbeat_ticks: 3,
         }
     }
 
@@ -403,6 +403,7 @@ impl LogStore {
             append_seconds: histogram!("alluvium_log_append_seconds", "node" => config.node_id.to_string()),
             archive: Arc::default(),
             participants: Arc::default(),
+            leases: Arc::default(),
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|source| directory_error(&config, source))?;

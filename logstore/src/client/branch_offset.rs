@@ -14,6 +14,7 @@ use futures::stream::{BoxStream, StreamExt};
 
 use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
+use crate::liveness::attachments::{Losses, Primary};
 
 /// A log seen in the LSNs of branches.
 pub struct ShiftedLog {
@@ -141,6 +142,14 @@ impl LogClient for ShiftedLog {
         let begin = self.begin(branch);
         let reported = self.inner.report_consumer(branch, consumer, position(begin, durable_lsn)).await;
         reported.map_err(|failed| error(begin, failed))
+    }
+
+    async fn attach(&self, branch: BranchId, primary: Primary) {
+        self.inner.attach(branch, primary).await;
+    }
+
+    fn losses(&self, branch: BranchId) -> Losses {
+        self.inner.losses(branch)
     }
 
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {

@@ -19,10 +19,11 @@ use crate::client::{
     StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::MAX_RUNS;
+use crate::liveness::leases::Leases;
+use crate::liveness::participants::Participants;
 use crate::node::Read;
 use crate::node::committed_tail::CommittedTail;
 use crate::node::shared::SharedNode;
-use crate::participants::Participants;
 use crate::segment::SegmentSet;
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
@@ -40,6 +41,7 @@ pub(crate) struct LocalClient {
     pub(crate) append_seconds: Histogram,
     pub(crate) archive: Arc<OnceLock<ObjectStore>>,
     pub(crate) participants: Arc<Participants>,
+    pub(crate) leases: Arc<Leases>,
 }
 
 impl LocalClient {
@@ -238,7 +240,10 @@ impl LogClient for LocalClient {
 
     async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let arrived = tokio::time::Instant::now();
+        self.leases.arrived(branch, asker);
         let mut status = self.read(|reply| Read::Status(branch, reply)).await?;
+        let term_id = self.applied().map(|position| position.term_id);
+        status.predecessor_silence = self.leases.predecessor_silence(branch, status.epoch, term_id);
         if self.archive.get().is_some()
             && let Some(range) = self.archived(branch).await?
             && range.end >= status.first_lsn

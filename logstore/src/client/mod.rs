@@ -11,9 +11,10 @@ use std::time::Duration;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, StreamExt};
 
 use self::filter::{Pieces, StreamFilter, unfiltered};
+use crate::liveness::attachments::{Losses, Primary};
 
 /// The right to write, and where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub struct BranchStatus {
     pub consumers: Vec<(String, Lsn)>,
     /// For how long the log has heard nothing from the holder of the epoch. `None` where that is not observed.
     pub writer_silence: Option<Duration>,
+    /// For at least so long the log has confirmed no epoch below `epoch`, except to a primary that has shut down since.
+    pub predecessor_silence: Duration,
     /// The branch's read replicas that have reported of late.
     pub replicas: Vec<ReplicaStatus>,
     /// Addresses of log nodes that the leader has heard nothing from in the last moments. One that lives may be among them for an
@@ -239,6 +242,17 @@ pub trait LogClient: Send + Sync {
     async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let _ = asker;
         self.status(branch).await
+    }
+
+    /// Keeps a connection to every log node until it is dropped, and never resolves: see [`crate::liveness::attachments`]. A client
+    /// in the log's process has no connections.
+    async fn attach(&self, _branch: BranchId, _primary: Primary) {
+        std::future::pending().await
+    }
+
+    /// The primary whose connections of [`LogClient::attach`] a majority of the nodes has lost. The stream has no end.
+    fn losses(&self, _branch: BranchId) -> Losses {
+        futures::stream::pending().boxed()
     }
 
     /// The durable lengths of all streams: one request, however many branches the caller follows.

@@ -7,6 +7,7 @@ use alluvium_proto::logstore::{Failure, Position, Replica, StatusRequest};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 
 use crate::client::{LogError, MetadataValue, ReplicaReport, ReplicaStatus, StatusCaller};
+use crate::liveness::attachments::Primary;
 
 pub(crate) fn to_position(LogPosition { term_id, index }: LogPosition) -> Position {
     Position { term_id, index }
@@ -94,6 +95,16 @@ pub(super) fn from_replica(replica: Replica) -> ReplicaStatus {
     let Replica { name, applied_lsn, lag_us, silence_ms } = replica;
     let report = ReplicaReport { name, applied_lsn: Lsn(applied_lsn), lag: Duration::from_micros(lag_us) };
     ReplicaStatus { report, silence: Duration::from_millis(silence_ms) }
+}
+
+/// A primary as a message. Its lease is rounded up.
+pub(super) fn to_primary(Primary { epoch, lease, address }: Primary) -> alluvium_proto::logstore::Primary {
+    alluvium_proto::logstore::Primary { epoch: epoch.0, lease_ms: lease.as_nanos().div_ceil(1_000_000) as u64, address }
+}
+
+/// The primary in a message.
+pub(super) fn from_primary(primary: alluvium_proto::logstore::Primary) -> Primary {
+    Primary { epoch: Epoch(primary.epoch), lease: Duration::from_millis(primary.lease_ms), address: primary.address }
 }
 
 /// A call that came to no answer.

@@ -109,6 +109,11 @@ impl Endpoints {
         }
     }
 
+    /// All nodes, with their addresses.
+    pub(super) fn all(&self) -> Vec<(String, NodeClient)> {
+        self.known.lock().clients.iter().map(|(address, client)| (address.clone(), client.clone())).collect()
+    }
+
     /// Notes that a node has failed a subscription.
     pub(super) fn avoid(&self, address: &str) {
         self.known.lock().failed = Some((address.to_owned(), Instant::now()));

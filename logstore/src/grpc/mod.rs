@@ -1,11 +1,13 @@
 //! The log service over gRPC: [`LogServer`] offers a store's clients to the network, [`RemoteLog`] is one on the other
 //! side; [`RaftServer`] lets nodes into a cluster. Appends and Raft's messages go another way: [`crate::stream`].
 
+mod attach;
 mod attempts;
 mod convert;
 mod endpoints;
 mod follow;
 mod gather;
+mod leader_search;
 mod operator;
 mod raft_server;
 mod remote;

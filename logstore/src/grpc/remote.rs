@@ -24,6 +24,7 @@ use super::attempts::Attempts;
 use super::convert::{from_failure, from_position, from_replica, from_value, status_request, to_position};
 use super::endpoints::{Endpoints, NodeClient};
 use super::follow::follow;
+use super::leader_search::LeaderSearch;
 use super::seen::Seen;
 use super::watch::watch;
 use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
@@ -32,6 +33,7 @@ use crate::client::{
     StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::witness_value;
+use crate::liveness::attachments::{Losses, Primary};
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// See [`RemoteConfig::patience`].
@@ -39,6 +41,7 @@ const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(200);
 const LAST_WITNESS_PAUSE: Duration = Duration::from_millis(40);
+const REPLACED: &str = "it does not answer, and another node leads";
 
 /// How a log service is reached.
 pub struct RemoteConfig {
@@ -80,6 +83,7 @@ pub struct RemoteLog {
 
 struct Shared {
     endpoints: Arc<Endpoints>,
+    search: LeaderSearch,
     /// Where the append stream's task runs.
     runtime: Handle,
     patience: Duration,
@@ -112,6 +116,7 @@ impl RemoteLog {
         let seen = if detects_rollback { Seen::tracking() } else { Seen::default() };
         let shared = Shared {
             endpoints: Arc::new(Endpoints::new(addresses, secret.clone(), seen.clone())?),
+            search: LeaderSearch::default(),
             runtime: Handle::current(),
             patience,
             witness_key,
@@ -153,7 +158,13 @@ impl RemoteLog {
         loop {
             let (address, client) = endpoints.current();
             let seen = endpoints.seen.get();
-            let answered = tokio::time::timeout_at(attempts.deadline(), make(client, seen.map(to_position))).await;
+            let answered = tokio::select! {
+                biased;
+                answered = tokio::time::timeout_at(attempts.deadline(), make(client, seen.map(to_position))) => answered,
+                () = self.shared.search.replaced(endpoints, &address), if repeat == Repeat::Always => {
+                    Ok(Err(Status::unavailable(REPLACED)))
+                }
+            };
             let error = match answered {
                 Ok(Ok((answer, None, position))) => match endpoints.seen.accept(seen, position.map(from_position)) {
                     Err(error) if repeat == Repeat::Always => error,
@@ -219,7 +230,14 @@ impl Shared {
         let mut may_be_in = false;
         loop {
             let address = queued.address();
-            let error = match tokio::time::timeout_at(attempts.deadline(), queued.outcome()).await {
+            let answered = tokio::select! {
+                biased;
+                answered = tokio::time::timeout_at(attempts.deadline(), queued.outcome()) => answered,
+                () = self.search.replaced(&self.endpoints, &address) => {
+                    Ok(Err(LogError::Unavailable { reason: format!("{address}: {REPLACED}") }))
+                }
+            };
+            let error = match answered {
                 Ok(Ok(end_lsn)) => return Ok(end_lsn),
                 // The epoch is checked before the position: it is still ours, so only this client can have written this.
                 Ok(Err(LogError::Gap { end_lsn, .. })) if may_be_in && end_lsn >= group_end => return Ok(group_end),
@@ -329,6 +347,7 @@ impl LogClient for RemoteLog {
                 durable_lsn: Lsn(answer.durable_lsn),
                 consumers: answer.consumers.into_iter().map(|one| (one.name, Lsn(one.durable_lsn))).collect(),
                 writer_silence: Some(Duration::from_millis(answer.writer_silence_ms)),
+                predecessor_silence: Duration::from_millis(answer.predecessor_silence_ms),
                 replicas: answer.replicas.into_iter().map(from_replica).collect(),
                 silent_nodes: answer.silent_nodes,
                 full_nodes: answer.full_nodes,
@@ -346,6 +365,14 @@ impl LogClient for RemoteLog {
             Ok(((), answer.failure, answer.position))
         })
         .await
+    }
+
+    async fn attach(&self, branch: BranchId, primary: Primary) {
+        super::attach::attach(&self.shared.endpoints, branch, primary).await;
+    }
+
+    fn losses(&self, branch: BranchId) -> Losses {
+        super::attach::losses(&self.shared.endpoints, branch)
     }
 
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {

@@ -9,13 +9,16 @@ use futures::stream::{BoxStream, Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use super::MAX_MESSAGE_BYTES;
-use super::convert::{from_position, from_status_request, to_failure, to_position, to_replica, to_value};
+use super::convert::{
+    from_position, from_primary, from_status_request, to_failure, to_position, to_primary, to_replica, to_value,
+};
 use super::gather::gather;
 use super::versions::{Versioned, checking};
 use crate::LogStore;
 use crate::client::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
 use crate::client::local::LocalClient;
 use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
+use crate::liveness::attachments::{Attachments, MAX_ADDRESS_BYTES};
 
 /// Serves a log and its metadata map.
 pub struct LogServer {
@@ -23,6 +26,7 @@ pub struct LogServer {
     /// Understands filters of subscriptions.
     filtering: Option<Arc<dyn Filtering>>,
     clock: Option<fn() -> u64>,
+    attachments: Attachments,
 }
 
 impl LogServer {
@@ -33,7 +37,7 @@ impl LogServer {
         filtering: Option<Arc<dyn Filtering>>,
         clock: Option<fn() -> u64>,
     ) -> Versioned<LogServiceServer<LogServer>> {
-        let server = LogServer { log: store.local_client(), filtering, clock };
+        let server = LogServer { log: store.local_client(), filtering, clock, attachments: Attachments::default() };
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
@@ -140,6 +144,7 @@ impl LogService for LogServer {
             Ok((status, position)) => wire::StatusResponse {
                 position,
                 writer_silence_ms: status.writer_silence.unwrap_or_default().as_millis() as u64,
+                predecessor_silence_ms: status.predecessor_silence.as_millis() as u64,
                 replicas: status.replicas.into_iter().map(to_replica).collect(),
                 epoch: status.epoch.0,
                 first_lsn: status.first_lsn.0,
@@ -152,6 +157,29 @@ impl LogService for LogServer {
             Err(error) => wire::StatusResponse { failure: Some(to_failure(error)), ..Default::default() },
         };
         Ok(Response::new(answer))
+    }
+
+    type AttachStream = BoxStream<'static, Result<wire::AttachResponse, Status>>;
+
+    async fn attach(&self, request: Request<wire::AttachRequest>) -> Answered<Self::AttachStream> {
+        let wire::AttachRequest { branch, primary } = request.into_inner();
+        let primary = primary.filter(|primary| primary.address.len() <= MAX_ADDRESS_BYTES);
+        let primary =
+            primary.ok_or_else(|| Status::invalid_argument("the primary's address is missing or too long"))?;
+        let attachment = self.attachments.attach(BranchId(branch), from_primary(primary));
+        // The server drops the response when the call or its connection ends.
+        let held = async move {
+            let _attachment = attachment;
+            std::future::pending().await
+        };
+        Ok(Response::new(futures::stream::once(held).boxed()))
+    }
+
+    type WatchPrimaryStream = BoxStream<'static, Result<wire::WatchPrimaryResponse, Status>>;
+
+    async fn watch_primary(&self, request: Request<wire::WatchPrimaryRequest>) -> Answered<Self::WatchPrimaryStream> {
+        let losses = self.attachments.losses(BranchId(request.get_ref().branch));
+        Ok(Response::new(losses.map(|lost| Ok(wire::WatchPrimaryResponse { lost: lost.map(to_primary) })).boxed()))
     }
 
     async fn clock(&self, _: Request<wire::ClockRequest>) -> Answered<wire::ClockResponse> {

@@ -33,6 +33,7 @@ impl StepDriver {
             append_seconds: Histogram::noop(),
             archive: Arc::default(),
             participants: Arc::default(),
+            leases: Arc::default(),
         });
         StepDriver { inbox, client }
     }

@@ -8,6 +8,7 @@ mod fault_tests;
 mod filter_tests;
 mod grpc_tests;
 mod leader_placement_tests;
+mod liveness_tests;
 mod membership_tests;
 mod node_tests;
 mod quorum_first_tests;

@@ -17,7 +17,7 @@ const GONE_AFTER: Duration = Duration::from_secs(10);
 /// Replicas remembered of a branch.
 const MAX_REPLICAS: usize = 1000;
 /// The silence reported of a primary that has shut down.
-const HAS_LEFT: Duration = Duration::from_secs(3600);
+pub const HAS_LEFT: Duration = Duration::from_secs(3600);
 /// Longest name of a replica.
 const MAX_NAME_BYTES: usize = 256;
 

@@ -1,0 +1,88 @@
+//! The client's side of [`crate::liveness::attachments`]: one call to each known node, made again whenever it ends.
+
+use std::time::Duration;
+
+use alluvium_proto::logstore as wire;
+use alluvium_storage::BranchId;
+use futures::future::join_all;
+use futures::stream::{StreamExt, unfold};
+use tokio::time::{Instant, sleep};
+use tonic::Streaming;
+
+use super::convert::{from_primary, to_primary};
+use super::endpoints::{Endpoints, NodeClient};
+use crate::liveness::attachments::{Losses, Primary, of_majority};
+
+/// Far less than a read lease, so that a primary is back before a standby may act on the loss.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// For a node that is down, or too old to know these calls.
+const LAST_PAUSE: Duration = Duration::from_secs(1);
+
+/// Exponential backoff, which begins anew after a call that has lasted.
+struct Backoff {
+    pause: Duration,
+    called: Instant,
+}
+
+impl Backoff {
+    fn new() -> Backoff {
+        Backoff { pause: FIRST_PAUSE, called: Instant::now() }
+    }
+
+    async fn wait(&mut self) {
+        if self.called.elapsed() >= LAST_PAUSE {
+            self.pause = FIRST_PAUSE;
+        }
+        sleep(self.pause).await;
+        (self.pause, self.called) = ((self.pause * 2).min(LAST_PAUSE), Instant::now());
+    }
+}
+
+/// See [`crate::client::LogClient::attach`].
+pub(super) async fn attach(endpoints: &Endpoints, branch: BranchId, primary: Primary) {
+    let request = &wire::AttachRequest { branch: branch.0, primary: Some(to_primary(primary)) };
+    let hold = |(_, mut client): (String, NodeClient)| async move {
+        let mut backoff = Backoff::new();
+        loop {
+            // Heartbeats report a node that cannot be reached.
+            if let Ok(response) = client.attach(request.clone()).await {
+                let _ = response.into_inner().message().await;
+            }
+            backoff.wait().await;
+        }
+    };
+    join_all(endpoints.all().into_iter().map(hold)).await;
+}
+
+/// See [`crate::client::LogClient::losses`].
+pub(super) fn losses(endpoints: &Endpoints, branch: BranchId) -> Losses {
+    let of_node = |(_, client)| {
+        let watcher = Watcher { client, branch, stream: None, backoff: Backoff::new() };
+        unfold(watcher, |mut watcher| async move { Some((watcher.next().await, watcher)) }).boxed()
+    };
+    of_majority(endpoints.all().into_iter().map(of_node).collect())
+}
+
+/// The reports of one node.
+struct Watcher {
+    client: NodeClient,
+    branch: BranchId,
+    stream: Option<Streaming<wire::WatchPrimaryResponse>>,
+    backoff: Backoff,
+}
+
+impl Watcher {
+    /// A node that cannot be reached reports no loss.
+    async fn next(&mut self) -> Option<Primary> {
+        if self.stream.is_none() {
+            self.backoff.wait().await;
+            let response = self.client.watch_primary(wire::WatchPrimaryRequest { branch: self.branch.0 }).await;
+            self.stream = response.ok().map(tonic::Response::into_inner);
+        }
+        let Ok(Some(response)) = self.stream.as_mut()?.message().await else {
+            self.stream = None;
+            return None;
+        };
+        response.lost.map(from_primary)
+    }
+}

@@ -1,0 +1,169 @@
+//! [`Attachments`]: the idle connection that a primary keeps to every log node, and the announcement of its loss.
+//!
+//! The system closes the connections of a process that dies, so the nodes learn of it at once. A loss is only a hint: a live primary
+//! connects again, and no safety property depends on it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_storage::{BranchId, Epoch};
+use futures::stream::{BoxStream, StreamExt, select_all, unfold};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Branches with a lost primary that a node remembers. Beyond them the oldest loss is forgotten.
+const MAX_LOST: usize = 256;
+/// Longest address of a primary.
+pub(crate) const MAX_ADDRESS_BYTES: usize = 512;
+
+/// The holder of a branch's epoch, by its own account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Primary {
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// For how long after a heartbeat it starts statements.
+    pub lease: Duration,
+    /// A port that is open for as long as its process lives: host:port.
+    pub address: String,
+}
+
+/// The primary whose connection is lost, or none: now, and after every change.
+pub type Losses = BoxStream<'static, Option<Primary>>;
+
+/// The newest primary of a branch.
+struct Attached {
+    primary: Primary,
+    /// Its open connections. A new one may come before the end of the old one is noticed.
+    connections: usize,
+    changed: Instant,
+}
+
+/// The primaries of one log node. Clones share them.
+#[derive(Clone, Default)]
+pub struct Attachments(Arc<watch::Sender<BTreeMap<BranchId, Attached>>>);
+
+/// One connection; it is lost when this is dropped.
+pub struct Attachment {
+    attachments: Attachments,
+    branch: BranchId,
+    epoch: Epoch,
+}
+
+impl Attachments {
+    /// Records a connection. One of a replaced primary has no effect.
+    pub fn attach(&self, branch: BranchId, primary: Primary) -> Attachment {
+        let epoch = primary.epoch;
+        self.0.send_modify(|branches| match branches.get_mut(&branch) {
+            Some(known) if known.primary.epoch > epoch => {}
+            Some(known) if known.primary.epoch == epoch => known.connections += 1,
+            _ => drop(branches.insert(branch, Attached { primary, connections: 1, changed: Instant::now() })),
+        });
+        Attachment { attachments: self.clone(), branch, epoch }
+    }
+
+    /// The losses of a branch at this node. The stream ends when the node and all its attachments are gone.
+    pub fn losses(&self, branch: BranchId) -> Losses {
+        let mut states = self.0.subscribe();
+        states.mark_changed();
+        changes(unfold(states, move |mut states| async move {
+            states.changed().await.ok()?;
+            let lost = match states.borrow_and_update().get(&branch) {
+                Some(Attached { primary, connections: 0, .. }) => Some(primary.clone()),
+                _ => None,
+            };
+            Some((lost, states))
+        }))
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        self.attachments.0.send_modify(|branches| {
+            let Some(known) = branches.get_mut(&self.branch).filter(|known| known.primary.epoch == self.epoch) else {
+                return;
+            };
+            (known.connections, known.changed) = (known.connections.saturating_sub(1), Instant::now());
+            let lost = || branches.iter().filter(|(_, known)| known.connections == 0);
+            let oldest = lost().min_by_key(|(_, known)| known.changed).map(|(branch, _)| *branch);
+            if let Some(oldest) = oldest.filter(|_| lost().count() > MAX_LOST) {
+                branches.remove(&oldest);
+            }
+        });
+    }
+}
+
+/// The losses that more than half of the nodes report, from one stream for each node.
+pub fn of_majority(nodes: Vec<Losses>) -> Losses {
+    let mut reported = vec![None; nodes.len()];
+    let numbered = nodes.into_iter().enumerate().map(|(node, losses)| losses.map(move |lost| (node, lost)));
+    changes(select_all(numbered).map(move |(node, lost)| {
+        reported[node] = lost;
+        let votes = |primary: &Primary| reported.iter().flatten().filter(|other| *other == primary).count();
+        reported.iter().flatten().find(|primary| 2 * votes(primary) > reported.len()).cloned()
+    }))
+}
+
+/// Leaves out the items that equal the one before.
+fn changes(states: impl futures::Stream<Item = Option<Primary>> + Send + 'static) -> Losses {
+    let mut last = None;
+    states.filter(move |state| std::future::ready(last.replace(state.clone()).as_ref() != Some(state))).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    const BRANCH: BranchId = BranchId(1);
+
+    fn primary(epoch: u64) -> Primary {
+        Primary { epoch: Epoch(epoch), lease: Duration::from_millis(200), address: "host:1".to_owned() }
+    }
+
+    /// The epochs of the items that are ready; 0 for no loss.
+    fn told(losses: &mut Losses) -> Vec<u64> {
+        let ready = std::iter::from_fn(|| losses.next().now_or_never().flatten());
+        ready.map(|lost| lost.map_or(0, |primary| primary.epoch.0)).collect()
+    }
+
+    #[test]
+    fn a_node_reports_the_newest_primary_while_it_has_no_connection() {
+        let node = Attachments::default();
+        let mut losses = node.losses(BRANCH);
+        let (first, second) = (node.attach(BRANCH, primary(1)), node.attach(BRANCH, primary(1)));
+        drop(first);
+        assert_eq!(told(&mut losses), [0]);
+        drop(second);
+        assert_eq!((told(&mut losses), told(&mut node.losses(BRANCH))), (vec![1], vec![1]));
+        let (_old, new) = (node.attach(BRANCH, primary(1)), node.attach(BRANCH, primary(2)));
+        drop(node.attach(BRANCH, primary(1)));
+        assert_eq!(told(&mut losses), [0]);
+        drop(new);
+        assert_eq!(told(&mut losses), [2]);
+    }
+
+    #[test]
+    fn a_loss_counts_while_a_majority_reports_it() {
+        let nodes = [(); 3].map(|()| Attachments::default());
+        let mut losses = of_majority(nodes.iter().map(|node| node.losses(BRANCH)).collect());
+        drop(nodes[0].attach(BRANCH, primary(1)));
+        drop(nodes[1].attach(BRANCH, primary(2)));
+        assert_eq!(told(&mut losses), [0], "they have lost different primaries");
+        drop(nodes[2].attach(BRANCH, primary(2)));
+        assert_eq!(told(&mut losses), [2]);
+        let _again = nodes[1].attach(BRANCH, primary(2));
+        assert_eq!(told(&mut losses), [0]);
+    }
+
+    #[test]
+    fn only_losses_are_forgotten_beyond_the_limit() {
+        let node = Attachments::default();
+        let _open = node.attach(BranchId(0), primary(1));
+        (1..=2 * MAX_LOST as u64).for_each(|branch| drop(node.attach(BranchId(branch), primary(1))));
+        let known = node.0.borrow();
+        assert_eq!(known.len(), MAX_LOST + 1);
+        assert!(known.contains_key(&BranchId(0)) && !known.contains_key(&BranchId(1)));
+    }
+}

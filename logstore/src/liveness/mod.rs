@@ -1,0 +1,12 @@
+//! The signs of life of computes. They are kept in memory only, so they cost the log no write.
+//!
+//! ```text
+//!   primary ──heartbeats──► leader        silence (`participants`), and the read leases of earlier epochs (`leases`)
+//!      └──one idle call──► every node ──► standby: a majority has lost that call ([`attachments`])
+//! ```
+
+pub mod attachments;
+pub(crate) mod leases;
+pub(crate) mod participants;
+
+pub use participants::HAS_LEFT;
