@@ -217,6 +217,7 @@ async fn a_standby_takes_over() {
         let versions = number(&writer, "SELECT count(DISTINCT xmin::text) FROM t").await;
         assert_eq!(versions, round + 1, "no primary repeats a row version");
         assert!(role(&standby).contains("200 OK"));
+        assert_eq!(crate::harness::cluster::metric(&standby, "alluvium_compute_takeovers_total"), 1.0);
         primary =
             std::mem::replace(&mut standby, start("compute", &["--standby", "--temp-dir", &path(&round.to_string())]));
     }

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::admin::{observed, sampler};
@@ -137,6 +137,10 @@ impl Host for PostgresHost {
 
     fn close_port(&self) {
         *self.port.listener.lock() = None;
+    }
+
+    async fn is_listening(&self, address: &str) -> bool {
+        TcpStream::connect(address).await.is_ok()
     }
 
     /// Only the server log is flushed, and no other process is told.

@@ -68,8 +68,8 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_ADVERTISE_HOST")]
     advertise_host: Option<String>,
 
-    /// Time without a heartbeat from the primary after which a standby takes over. If it is shorter than --log-silence, two
-    /// computes can answer as the primary at once.
+    /// Time without a heartbeat from the primary after which a standby takes over. If the primary's process has ended, the
+    /// standby waits only for its read lease: see --log-silence.
     #[arg(long, env = "ALLUVIUM_TAKEOVER_AFTER", default_value = "700ms", value_parser = size::parse_duration)]
     takeover_after: Duration,
 
@@ -117,7 +117,8 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_TEMP_DIR", default_value = "alluvium-tmp")]
     temp_dir: PathBuf,
 
-    /// Time without contact with the log service after which a primary pauses reads, since another compute may have taken over.
+    /// Time without contact with the log service after which a primary reports that another compute may have taken over. New
+    /// statements wait after two fifths of it, the read lease. Use the same value on all computes.
     #[arg(long, env = "ALLUVIUM_LOG_SILENCE", default_value = "500ms", value_parser = size::parse_duration)]
     log_silence: Duration,
 
@@ -178,13 +179,15 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
     crate::options::tokens::report(log.clone(), processes::COMPUTE, name.clone(), remote.secret.clone());
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
+    let silence_limit = arguments.log_silence.max(LEAST_SILENCE);
     let compute = ComputeConfig {
         name,
         tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone())?,
         spill_directory: Some(temporary.clone()),
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
-        silence_limit: Some(arguments.log_silence.max(LEAST_SILENCE)),
+        silence_limit: Some(silence_limit),
+        read_lease: Some(silence_limit / 5 * 2),
         ..ComputeConfig::new(MAIN_BRANCH, memory)
     };
     let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));

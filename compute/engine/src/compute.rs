@@ -175,7 +175,7 @@ impl Compute {
         log: Arc<dyn LogClient>,
         pages: Arc<dyn PageClient>,
     ) -> Result<Arc<Self>, StartError> {
-        let contact = Arc::new(Contact::new(config.silence_limit));
+        let contact = Arc::new(Contact::new(config.silence_limit, config.read_lease));
         let grant = log.acquire_epoch(config.branch).await?;
         let (engine, groups) = assemble(config, grant, pages.clone(), contact, None);
         Self::write(engine, groups, grant, log, pages).await
@@ -226,7 +226,7 @@ impl Compute {
         log: Arc<dyn LogClient>,
         pages: Arc<dyn PageClient>,
     ) -> Result<Arc<Self>, StartError> {
-        let contact = Arc::new(Contact::new(config.silence_limit));
+        let contact = Arc::new(Contact::new(config.silence_limit, config.read_lease));
         let pages_lsn = self.engine.positions.durable();
         let grant = log.acquire_epoch(config.branch).await?;
         let old = &self.engine;
@@ -277,7 +277,7 @@ impl Compute {
             tokio::time::sleep(LOOK_FOR_PAGES_EVERY).await;
         };
         let grant = EpochGrant { epoch: status.epoch, end_lsn: begins_at };
-        let contact = Arc::new(Contact::new(None));
+        let contact = Arc::new(Contact::new(None, None));
         let (engine, _) = assemble(config, grant, pages, contact, Some(Standby::default()));
         let eviction = Eviction::start(engine.cache.clone())?;
         let (follower, followed) = (engine.clone(), log.clone());
@@ -303,6 +303,11 @@ impl Compute {
     /// Set while the log has not confirmed in time that this is the primary: new statements wait.
     pub fn doubt(&self) -> Option<Doubt> {
         self.engine.contact.doubt()
+    }
+
+    /// The epoch of a primary; `None` on a replica and after the shutdown.
+    pub fn epoch(&self) -> Option<Epoch> {
+        Some(self.running.lock().as_ref()?.writing.as_ref()?.epoch)
     }
 
     /// Its name in the cluster.

@@ -32,6 +32,9 @@ pub struct ComputeConfig {
     /// A primary that has not heard from the log for longer answers no reads until it has. `None`: the log runs in the same
     /// process, and cannot go on without it.
     pub silence_limit: Option<Duration>,
+    /// A shorter limit of that kind, for a primary that standbys replace quickly. Statements wait once it is exceeded, but only
+    /// `silence_limit` counts as doubt.
+    pub read_lease: Option<Duration>,
     /// Wall clock, for commit times.
     pub clock: WallClock,
     /// The caches below its memory.
@@ -54,6 +57,7 @@ impl ComputeConfig {
             spill_bound: SpillBound::Total(u64::MAX),
             backpressure: BackpressureConfig::default(),
             silence_limit: None,
+            read_lease: None,
             clock: WallClock::default(),
             tiers: TierConfig::default(),
             publishes_metrics: true,

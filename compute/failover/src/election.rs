@@ -3,18 +3,63 @@
 //! The log's leader knows for how long the holder of the branch's epoch has been silent. Standbys poll it, and claim the next epoch
 //! in the metadata map before they take it, so that only one of them goes ahead. A wrong guess is harmless: the log accepts the
 //! newest epoch only, and a primary that is replaced ends.
+//!
+//! A standby waits only for the primary's read lease, instead of the full timeout, if its process has ended. That needs two
+//! witnesses: a majority of the log has lost its connections, and its port takes none. A reset connection, or the restart of a log
+//! node or a proxy, leaves the port open.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore::client::{LogClient, LogError, MetadataClient, StatusCaller, SwapOutcome};
+use alluvium_logstore::liveness::HAS_LEFT;
+use alluvium_logstore::liveness::attachments::{Losses, Primary};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
+use futures::StreamExt;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Host;
 
 /// Pause between two requests to the log.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A claim that has not led to a new epoch within this time may be replaced: its standby has probably failed.
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
+/// A port that takes no connection within this time counts as closed: the address of a container that has ended does not answer.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The reason why a standby took over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The primary told the log that it shuts down.
+    Shutdown,
+    /// A majority of the log lost the primary's connections, and its port was closed.
+    Disconnected,
+    /// The primary sent no heartbeat for the full timeout.
+    Silent,
+}
+
+impl Cause {
+    /// Its label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Shutdown => "shutdown",
+            Cause::Disconnected => "disconnected",
+            Cause::Silent => "silent",
+        }
+    }
+
+    /// A predicate of the former primary, for messages.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Cause::Shutdown => "had shut down",
+            Cause::Disconnected => "had lost its connections to the log, and its port was closed",
+            Cause::Silent => "was unresponsive",
+        }
+    }
+}
 
 /// The candidacy of one node.
 pub(crate) struct Election<'a> {
@@ -31,19 +76,43 @@ impl<'a> Election<'a> {
         Election { metadata, branch, name, rival: None }
     }
 
-    /// Resolves when the branch has had no primary for `silence` and this node holds the claim to the next epoch.
-    pub(crate) async fn win(mut self, log: &dyn LogClient, silence: Duration) {
-        loop {
-            if let Ok(status) = log.status(self.branch).await
-                && status.writer_silence.is_some_and(|silent| silent >= silence)
-            {
-                match self.claim(status.epoch).await {
-                    Ok(true) => return,
-                    Ok(false) => {}
-                    Err(error) => tracing::warn!(%error, "cannot register as the new primary with the log service"),
+    /// Resolves when the branch has no primary and this node holds the claim to the next epoch. A primary that may be alive gets
+    /// `takeover_after`.
+    pub(crate) async fn win(mut self, log: &dyn LogClient, host: &impl Host, takeover_after: Duration) -> Cause {
+        let (report, mut ended) = watch::channel(None);
+        let losses = log.losses(self.branch);
+        let poll = async {
+            loop {
+                let mut pause = POLL_INTERVAL;
+                if let Ok(status) = log.status(self.branch).await
+                    && let Some(silence) = status.writer_silence
+                {
+                    let (cause, limit) = match &*ended.borrow_and_update() {
+                        _ if silence >= HAS_LEFT => (Cause::Shutdown, Duration::ZERO),
+                        Some(Primary { epoch, lease, .. }) if *epoch == status.epoch => {
+                            (Cause::Disconnected, takeover_after.min(*lease))
+                        }
+                        _ => (Cause::Silent, takeover_after),
+                    };
+                    if silence < limit {
+                        pause = pause.min(limit - silence);
+                    } else {
+                        match self.claim(status.epoch).await {
+                            Ok(true) => return cause,
+                            Ok(false) => {}
+                            Err(error) => {
+                                tracing::warn!(%error, "cannot register as the new primary with the log service");
+                            }
+                        }
+                    }
                 }
+                let _ = timeout(pause, ended.changed()).await;
             }
-            sleep(POLL_INTERVAL).await;
+        };
+        tokio::select! {
+            biased;
+            never = find_ended(losses, host, &report) => match never {},
+            cause = poll => cause,
         }
     }
 
@@ -65,6 +134,46 @@ impl<'a> Election<'a> {
         let swapped = self.metadata.compare_and_swap(&key, found.map(|found| found.version), Some(ours)).await?;
         Ok(matches!(swapped, SwapOutcome::Swapped { .. }))
     }
+}
+
+/// Keeps `ended` at the primary that the log has lost and whose port was found closed.
+async fn find_ended(mut losses: Losses, host: &impl Host, ended: &watch::Sender<Option<Primary>>) -> Infallible {
+    let mut lost: Option<Primary> = None;
+    loop {
+        ended.send_replace(None);
+        let probe = async {
+            if let Some(primary) = &lost {
+                while timeout(PROBE_TIMEOUT, host.is_listening(&primary.address)).await == Ok(true) {
+                    sleep(POLL_INTERVAL).await;
+                }
+                ended.send_replace(Some(primary.clone()));
+            }
+            pending().await
+        };
+        lost = tokio::select! {
+            biased;
+            Some(next) = losses.next() => next,
+            never = probe => return never,
+        };
+    }
+}
+
+/// Waits until no primary before the one with `epoch` can start a statement. Their leases are taken to be no longer than `lease`.
+///
+/// A heartbeat may have renewed one between the election and the new epoch. The request here is the new primary's first heartbeat, so
+/// that its own successor waits for it, too.
+pub(crate) async fn outlast_predecessors(log: &dyn LogClient, branch: BranchId, epoch: Epoch, lease: Duration) {
+    let shortened = async {
+        match log.status_for(branch, &StatusCaller::Writer(epoch)).await {
+            Ok(status) if status.epoch == epoch => {
+                if status.predecessor_silence < lease && !alluvium_backup::is_first_epoch(epoch) {
+                    sleep(lease - status.predecessor_silence).await;
+                }
+            }
+            _ => pending().await,
+        }
+    };
+    let _ = timeout(lease, shortened).await;
 }
 
 /// Waits until the branch has had a primary, and its log is not empty.

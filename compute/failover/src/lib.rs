@@ -12,13 +12,14 @@
 //!
 //! [`BranchComputes`] runs the computes of branches that have no node, under the same rules.
 //!
-//! No safety property rests on this crate. Of two primaries of a branch the log accepts one, by its epoch; a wrong decision here
+//! No safety property rests on the detection of failures. Of two primaries of a branch the log accepts one, by its epoch; a wrong decision here
 //! costs a pause of writes.
 //!
 //! # Invariants
 //!
 //! - A front end has stopped before its compute is promoted or shut down. Only a promotion keeps the cache across
 //!   roles.
+//! - A new primary opens its front end only when the read leases of all earlier ones are over.
 //! - A node with a fixed role exits when the role fails. A node of a pool restarts its role.
 
 mod branch;
@@ -39,6 +40,7 @@ mod warm_up;
 
 pub use branch::Branch;
 pub use branch_computes::{BranchComputes, BranchHost, BranchLimits, OpenError};
+pub use election::Cause;
 pub use error::NodeError;
 pub use host::{FrontEnd, Host, Sessions};
 pub use local_pool::{LocalPool, register_local_primary, start_local_primary};

@@ -9,7 +9,7 @@ use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::BranchId;
 use tokio::sync::watch;
 
-use crate::{Branch, Clients};
+use crate::{Branch, Cause, Clients};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -31,6 +31,8 @@ pub struct Served<S> {
     pub is_draining: bool,
     /// The compute starts at the next connection, or is starting for one: load balancers must send it here.
     pub is_suspended: bool,
+    /// The reason of its promotion, if the compute was a standby.
+    pub takeover: Option<Cause>,
 }
 
 impl<S> Served<S> {
@@ -45,6 +47,7 @@ impl<S> Served<S> {
             server: None,
             is_draining: false,
             is_suspended: false,
+            takeover: None,
         }
     }
 }

@@ -9,7 +9,7 @@ use alluvium_logstore::client::MetadataClient;
 use alluvium_pageserver::config::WallClock;
 use tokio::sync::watch;
 
-use crate::Served;
+use crate::{Cause, Served};
 
 /// An operation that ended longer ago has not caused a takeover.
 const CAUSE_WITHIN_US: u64 = 1_000_000;
@@ -28,9 +28,15 @@ pub async fn record<S>(
         let state = node.borrow_and_update().state;
         if state == NodeState::Primary && !matches!(before, NodeState::Primary | NodeState::Suspended) {
             let now_us = clock.now_us();
-            let (branch, instance, log, id) = {
+            let (branch, instance, log, id, cause) = {
                 let served = served.borrow();
-                (served.branch_name.clone(), served.instance.clone(), served.log.clone(), served.branch)
+                (
+                    served.branch_name.clone(),
+                    served.instance.clone(),
+                    served.log.clone(),
+                    served.branch,
+                    served.takeover,
+                )
             };
             let operations = computes.operations().await.unwrap_or_default();
             let is_ordered = operations.iter().any(|(operation, _)| {
@@ -48,10 +54,10 @@ pub async fn record<S>(
                     format!("{name} has taken over as the primary of {branch}, as requested"),
                 )
             } else {
-                let message = format!(
-                    "automatic failover: {name} is the primary of {branch}, because the former one was unresponsive \
-                     or had shut down"
-                );
+                // Without a promotion: the node's standby had ended, and it won the election at its next start.
+                let why = cause.map_or("was gone", Cause::describe);
+                let message =
+                    format!("automatic failover: {name} is the primary of {branch}, because the former one {why}");
                 Event::warning("primary.failover", &name, message)
             };
             events::record(&*metadata, now_us, event).await;

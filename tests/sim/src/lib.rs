@@ -44,6 +44,7 @@ pub use scenarios::histories::{Histories, check_histories};
 pub use scenarios::latency::{Slow, with_a_slow_disk};
 pub use scenarios::outage::{Outage, away_for_an_hour};
 pub use scenarios::restore::{Restores, lose_and_restore};
+pub use scenarios::takeovers::{Takeovers, break_connections};
 pub use scenarios::zones::{ZonePauses, lose_a_zone};
 pub use simulation::run;
 pub use world::Report;

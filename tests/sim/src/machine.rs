@@ -11,6 +11,7 @@ use alluvium_logstore::cluster::transport::Transport;
 use alluvium_logstore::core::CoreConfig;
 use alluvium_logstore::disk::Disk;
 use alluvium_logstore::disk::simulated::SimulatedDisk;
+use alluvium_logstore::liveness::attachments::Attachments;
 use alluvium_logstore::node::step_driver::StepDriver;
 use alluvium_logstore::node::{Node, NodeConfig, Read, SyncRequest};
 use alluvium_logstore::segment::{Spare, StoreError};
@@ -130,6 +131,8 @@ pub struct Machine {
     pub last_failure: Option<String>,
     /// Tasks that run in the node's process.
     pub hosted: Option<Hosted>,
+    /// The primaries' connections to the node's process.
+    pub attachments: Attachments,
     /// Answers status requests where nothing is hosted. They are the heartbeats of computes, which the node's client records.
     statuses: Option<StepDriver>,
     inbox: VecDeque<Input>,
@@ -186,6 +189,7 @@ impl Machine {
             is_retired: false,
             last_failure: None,
             hosted: None,
+            attachments: Attachments::default(),
             statuses: None,
             inbox: VecDeque::new(),
             waiting: Vec::new(),
@@ -215,6 +219,7 @@ impl Machine {
     /// The process ends at once, whatever it was doing.
     pub fn stop(&mut self) {
         (self.node, self.hosted, self.statuses) = (None, None, None);
+        self.attachments = Attachments::default();
         self.inbox.clear();
         self.waiting.clear();
         (self.syncs, self.syncing) = (None, None);

@@ -44,6 +44,10 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["outage", "failover"])]
     zones: bool,
 
+    /// No random faults: a primary's connections break for a moment, at its death, and so that standbys take it for dead.
+    #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "branch_computes", "restore", "ageing", "histories", "vectors"])]
+    takeovers: bool,
+
     /// No random faults: computes of branches without an instance start, are taken over and stop.
     #[arg(long, conflicts_with_all = ["seeds", "outage", "failover", "zones", "restore", "ageing"])]
     branch_computes: bool,
@@ -92,7 +96,7 @@ fn main() -> ExitCode {
 
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
-    let Arguments { outage, zones, branch_computes, restore, ageing, histories, vectors, .. } = *arguments;
+    let Arguments { outage, zones, takeovers, branch_computes, restore, ageing, histories, vectors, .. } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -105,6 +109,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
     let simulate = move || match outage {
         true => format!("{:?}", alluvium_sim::away_for_an_hour(seed)),
         false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
+        false if takeovers => format!("{:?}", alluvium_sim::break_connections(seed)),
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
         false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
         false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
@@ -135,6 +140,7 @@ impl Running {
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
             .args(arguments.zones.then_some("--zones"))
+            .args(arguments.takeovers.then_some("--takeovers"))
             .args(arguments.histories.then_some("--histories"))
             .args(arguments.vectors.then_some("--vectors"))
             .args(arguments.restore.then_some("--restore"))
@@ -230,6 +236,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     ];
     let names: &[&str] = match arguments {
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
+        Arguments { takeovers: true, .. } => &["takeover_ms", "wrong_guesses", "commits", "snapshots_checked"],
         Arguments { restore: true, .. } => &of_restores,
         Arguments { ageing: Some(_), .. } => &of_ageing,
         Arguments { histories: true, .. } => Histories::SITUATIONS,

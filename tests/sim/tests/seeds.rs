@@ -53,6 +53,15 @@ fn lost_caches_page_servers_and_zones_cause_short_pauses() {
     println!("{report}");
 }
 
+/// The assertions are in `takeovers.rs`.
+#[test]
+fn a_dead_primary_is_replaced_at_once_and_a_disconnected_one_is_not() {
+    let (holds, report, failure) = simulate(&["--takeovers", "--seeds", "4", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failure}");
+    assert!(!report.contains(" 0 "), "{report}");
+    println!("{report}");
+}
+
 /// The assertions are in `pages/branch_computes.rs`.
 #[test]
 fn branch_computes_start_take_over_and_stop() {

@@ -2,7 +2,8 @@
 //!
 //! Reads are answered from memory, so a primary that is cut off from the log would not notice that another compute has
 //! taken over, and would answer with old rows for as long as it lives. So the log is asked for the branch's epoch all the
-//! time, and a statement begins only if the log has confirmed it within a limit. Otherwise it waits.
+//! time, and a statement begins only if the log has confirmed it within the *read lease*. Otherwise it waits. A new primary
+//! serves only when the lease of the old one is over.
 //!
 //! Doubt is a pause: sessions stay open, and only a higher epoch ends them.
 
@@ -31,6 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Questions within the limit: one or two may get lost.
 const QUESTIONS: u32 = 4;
+/// The least number of questions within the lease.
+const QUESTIONS_IN_LEASE: u32 = 3;
 
 /// Unanswered questions at a time.
 const MAX_OPEN_QUESTIONS: usize = 64;
@@ -48,6 +51,8 @@ pub struct Doubt {
 pub(crate) struct Contact {
     /// `None`: the log cannot be separated from this compute.
     limit: Option<Duration>,
+    /// The silence after which statements wait. It is set if `limit` is, and not longer.
+    lease: Option<Duration>,
     began: Instant,
     /// When the question was asked whose answer was the last, in microseconds after `began`.
     confirmed_us: AtomicU64,
@@ -57,10 +62,11 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Of a compute that has just been granted its epoch.
-    pub(crate) fn new(limit: Option<Duration>) -> Self {
+    /// Of a compute that is about to ask for its epoch.
+    pub(crate) fn new(limit: Option<Duration>, lease: Option<Duration>) -> Self {
         Self {
             limit,
+            lease: limit.map(|limit| lease.map_or(limit, |lease| lease.min(limit))),
             began: Instant::now(),
             confirmed_us: AtomicU64::new(0),
             heard: Notify::new(),
@@ -83,28 +89,28 @@ impl Contact {
         self.heard.notify_waiters();
     }
 
-    /// `None` while statements begin without waiting.
+    /// `None` while the silence is within the limit.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
         let (limit, silence) = (self.limit?, self.silence());
         (silence > limit).then(|| Doubt { silence, is_overdue: silence > limit + PATIENCE })
     }
 
-    /// Waits until the log has confirmed the epoch within the limit. 57P03 when it takes too long.
+    /// Waits until the log has confirmed the epoch within the lease. 57P03 when it takes too long.
     #[inline]
     pub(crate) fn check(&self, shipper: &Shipper, runtime: &tokio::runtime::Handle) -> Result<()> {
-        match self.limit {
-            Some(limit) if self.silence() > limit => {
+        match self.lease {
+            Some(lease) if self.silence() > lease => {
                 let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
-                block_on(runtime, self.hear(limit, shipper))?
+                block_on(runtime, self.hear(lease, shipper))?
             }
             _ => Ok(()),
         }
     }
 
-    async fn hear(&self, limit: Duration, shipper: &Shipper) -> Result<()> {
+    async fn hear(&self, lease: Duration, shipper: &Shipper) -> Result<()> {
         let began = Instant::now();
-        // The limit counts from the statement's arrival: else a log whose every answer takes longer would let none begin.
-        while self.confirmed() + limit < began {
+        // The lease counts from the statement's arrival: else a log whose every answer takes longer would let none begin.
+        while self.confirmed() + lease < began {
             if let Some(failure) = shipper.failure() {
                 return Err(failure);
             }
@@ -138,12 +144,12 @@ impl Asking {
     /// Asks until another compute has a higher epoch, or the log has gone back. Questions do not wait for earlier answers: they
     /// are also the heartbeats that keep a standby from taking over.
     pub(crate) fn start(engine: &Engine, log: Arc<dyn LogClient>, epoch: Epoch) -> Self {
-        let Some(limit) = engine.contact.limit else { return Self(None) };
+        let Some((limit, lease)) = engine.contact.limit.zip(engine.contact.lease) else { return Self(None) };
         let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
         let (positions, branch) = (engine.positions.clone(), engine.config.branch);
         Self(Some(tokio::spawn(async move {
             let (log, asker) = (&*log, &StatusCaller::Writer(epoch));
-            let mut rounds = tokio::time::interval(limit / QUESTIONS);
+            let mut rounds = tokio::time::interval((limit / QUESTIONS).min(lease / QUESTIONS_IN_LEASE));
             rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
             let mut written = positions.durable();

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use alluvium_cluster::{NodeState, OrderKind, Role, RoleKind};
 use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_logstore::liveness::attachments::Primary;
 use alluvium_pageserver::cluster::directory::Directory;
 use futures::future::{BoxFuture, Shared};
 use suspension::wait_until_unused;
@@ -27,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::branch::Branch;
-use crate::election::{Election, POLL_INTERVAL, wait_for_first_primary};
+use crate::election::{Cause, Election, POLL_INTERVAL, outlast_predecessors, wait_for_first_primary};
 use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease, warm_up};
 
 /// Pause before a failed role starts again, so that one that keeps failing costs little.
@@ -75,14 +76,14 @@ enum Reason {
 enum Event {
     Leave(Reason),
     Unused,
-    Elected,
+    Elected(Cause),
 }
 
 /// A compute with its front end.
 struct Serving<F> {
     compute: Arc<Compute>,
     front_end: F,
-    /// The tasks that hold history leases and keep the caches warm; they end when dropped.
+    /// The tasks that hold history leases, keep the caches warm and attach a primary to the log; they end when dropped.
     _tasks: JoinSet<()>,
 }
 
@@ -169,7 +170,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             _ = self.next_role(&role) => return Ok(Next::Role),
             () = branch.renamed() => return Ok(Next::Role),
         };
-        let Some(compute) = unless_renamed(compute, &branch).await? else { return Ok(Next::Role) };
+        let Some(compute) = self.admit(compute, &branch).await? else { return Ok(Next::Role) };
         let mut serving = self.open(compute, &role, &branch)?;
         if role.is_suspended {
             self.resume(&role).await;
@@ -178,7 +179,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         loop {
             match self.next_event(&serving, &role, &branch).await {
                 Event::Unused => self.set_suspended(&role, true).await,
-                Event::Elected => match self.promote(serving, &role, &branch).await? {
+                Event::Elected(cause) => match self.promote(serving, cause, &role, &branch).await? {
                     Some(primary) => serving = primary,
                     None => return Ok(Next::Role),
                 },
@@ -223,7 +224,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             // A client waits to write. Another node may have had a client too, and have become the primary first.
             _ if role.is_suspended => tokio::select! {
                 biased;
-                () = self.elected(branch) => false,
+                _ = self.elected(branch) => false,
                 () = self.resumed() => true,
             },
             RoleKind::Replica => true,
@@ -231,7 +232,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             RoleKind::Standby => tokio::select! {
                 biased;
                 () = wait_for_first_primary(&*log, branch.id) => true,
-                () = self.elected(branch) => false,
+                _ = self.elected(branch) => false,
             },
         };
         if !follows {
@@ -242,7 +243,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             biased;
             initialized = self.initialized(&replica) => initialized.map(|()| replica.clone()),
             // The first primary has failed before it initialized the branch.
-            () = self.elected(branch), if role.kind == RoleKind::Standby => {
+            _ = self.elected(branch), if role.kind == RoleKind::Standby => {
                 replica.promote(config, log, pages).await.map_err(NodeError::Promotion)
             }
         }
@@ -257,10 +258,19 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     }
 
     /// Resolves when the branch has no primary and this node is to become it.
-    async fn elected(&self, branch: &Branch) {
+    async fn elected(&self, branch: &Branch) -> Cause {
         sleep_until(self.holdoff_until).await;
         let (metadata, config) = (&*self.node.clients.metadata, &self.node.config);
-        Election::new(metadata, branch.id, &config.compute.name).win(&*branch.log, config.takeover_after).await;
+        let election = Election::new(metadata, branch.id, &config.compute.name);
+        election.win(&*branch.log, &self.node.host, config.takeover_after).await
+    }
+
+    /// Waits until a new primary may serve. Shuts it down if its branch has lost its name to a restore in place.
+    async fn admit(&self, compute: Arc<Compute>, branch: &Branch) -> Result<Option<Arc<Compute>>, NodeError> {
+        if let Some((epoch, lease)) = compute.epoch().zip(self.node.config.compute.read_lease) {
+            outlast_predecessors(&*branch.log, branch.id, epoch, lease).await;
+        }
+        unless_renamed(compute, branch).await
     }
 
     /// Opens the front end of a compute and publishes both.
@@ -273,6 +283,11 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             let database = self.database.get().cloned();
             tasks.spawn(warm_up::run(compute.clone(), clients.clone(), self.compute_config(role, branch), database));
             tasks.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(role, branch)));
+        }
+        if let Some((epoch, lease)) = compute.epoch().zip(config.compute.read_lease) {
+            let primary = Primary { epoch, lease, address: self.node.record.borrow().peer_address.clone() };
+            let (log, id) = (branch.log.clone(), branch.id);
+            tasks.spawn(async move { log.attach(id, primary).await });
         }
         served.send_modify(|served| {
             (served.compute, served.server) = (Some(compute.clone()), Some(front_end.server()));
@@ -296,7 +311,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             next = self.next_role(role) => Event::Leave(Reason::Role(next)),
             () = branch.renamed() => Event::Leave(Reason::Renamed),
             failure = serving.compute.failed() => Event::Leave(Reason::Failure(failure.message().to_owned())),
-            () = self.elected(branch), if role.kind == RoleKind::Standby && !is_primary => Event::Elected,
+            cause = self.elected(branch), if role.kind == RoleKind::Standby && !is_primary => Event::Elected(cause),
             () = wait_until_unused(&serving.front_end, suspend_after), if is_primary => Event::Unused,
         }
     }
@@ -317,15 +332,16 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     async fn promote(
         &self,
         standby: Serving<H::FrontEnd>,
+        cause: Cause,
         role: &Role,
         branch: &Branch,
     ) -> Result<Option<Serving<H::FrontEnd>>, NodeError> {
-        tracing::warn!("the primary is unresponsive or has shut down: taking over");
+        tracing::warn!("the primary {}: taking over", cause.describe());
         standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
         let pages = self.node.clients.pages.clone();
         let promoted = standby.compute.promote(self.compute_config(role, branch), branch.log.clone(), pages).await;
         let promoted = match promoted {
-            Ok(primary) => unless_renamed(primary, branch).await,
+            Ok(primary) => self.admit(primary, branch).await,
             Err(error) => Err(NodeError::Promotion(error)),
         };
         if !matches!(promoted, Ok(Some(_))) {
@@ -334,6 +350,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             self.report(NodeState::Starting, None);
         }
         let Some(primary) = promoted? else { return Ok(None) };
+        self.node.served.send_modify(|served| served.takeover = Some(cause));
+        metrics::counter!("alluvium_compute_takeovers_total", "cause" => cause.name()).increment(1);
         let primary = self.open(primary, role, branch)?;
         tracing::info!("this compute node is the primary now");
         Ok(Some(primary))

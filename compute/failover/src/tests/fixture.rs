@@ -82,6 +82,10 @@ impl Host for TestHost {
 
     fn close_port(&self) {}
 
+    async fn is_listening(&self, _: &str) -> bool {
+        unreachable!("a log in the same process loses no connection")
+    }
+
     fn crash(&self) -> ! {
         panic!("no test orders a crash")
     }

@@ -9,6 +9,7 @@ use alluvium_logstore::client::{
     BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     StatusCaller, SwapOutcome,
 };
+use alluvium_logstore::liveness::attachments::{Losses, Primary};
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
@@ -75,7 +76,7 @@ impl SimLog {
 
     /// Asks until there is an answer. What may not be repeated is asked once more only if it was surely not done.
     async fn ask(&self, ask: Ask, may_repeat: bool) -> Result<Asked, LogError> {
-        self.process.gate().await;
+        self.process.connect().await;
         let deadline = self.process.sim.now() + PATIENCE_MS;
         loop {
             let target = self.target.load(Ordering::Relaxed);
@@ -228,6 +229,14 @@ impl LogClient for SimLog {
         let consumer = consumer.to_owned();
         self.process.sim.with(|world| world.trimming.reported(branch, &consumer, durable_lsn));
         self.order(Command::ReportConsumer { branch, consumer, durable_lsn }, true).await.map(|_| ())
+    }
+
+    async fn attach(&self, branch: BranchId, primary: Primary) {
+        super::attachments::attach(&self.process, branch, primary).await;
+    }
+
+    fn losses(&self, branch: BranchId) -> Losses {
+        super::attachments::losses(&self.process, branch)
     }
 
     async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {

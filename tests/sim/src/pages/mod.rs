@@ -21,6 +21,7 @@ mod uploads;
 pub mod watch;
 pub mod workload;
 
+mod attachments;
 mod branching;
 pub mod compactors;
 mod computes;

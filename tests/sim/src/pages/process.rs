@@ -19,6 +19,8 @@ pub struct Process {
     pub id: u64,
     alive: AtomicBool,
     paused_until: AtomicU64,
+    /// Until when it can make no connection to the log. Each change breaks those that it has.
+    disconnected_until: watch::Sender<u64>,
     /// Points before and after durable steps that it has passed.
     steps: AtomicU64,
     /// At which of them it ends; zero: at none.
@@ -40,6 +42,7 @@ impl Process {
             id,
             alive: AtomicBool::new(true),
             paused_until: AtomicU64::new(0),
+            disconnected_until: watch::Sender::new(0),
             steps: AtomicU64::new(0),
             crash_at: AtomicU64::new(0),
             tasks: Mutex::default(),
@@ -72,6 +75,29 @@ impl Process {
     /// Does nothing for a while that others can see.
     pub fn pause_until(&self, time: u64) {
         self.paused_until.fetch_max(time, Ordering::Relaxed);
+    }
+
+    /// Breaks its connections to the log, as the restart of a proxy does. It goes on running, and its requests to the log wait.
+    pub fn disconnect_until(&self, time: u64) {
+        self.disconnected_until.send_modify(|until| *until = time.max(*until));
+    }
+
+    /// Resolves at the next break of its connections.
+    pub async fn disconnected(&self) {
+        // The sender lives in `self`.
+        let _ = self.disconnected_until.subscribe().changed().await;
+    }
+
+    /// Passes only while it runs and can connect to the log.
+    pub async fn connect(&self) {
+        loop {
+            self.gate().await;
+            let left_ms = self.disconnected_until.borrow().saturating_sub(self.sim.now());
+            if left_ms == 0 {
+                return;
+            }
+            self.sim.sleep(left_ms).await;
+        }
     }
 
     pub fn resume(&self) {

@@ -6,4 +6,5 @@ pub(crate) mod latency;
 pub(crate) mod outage;
 pub(crate) mod pauses;
 pub(crate) mod restore;
+pub(crate) mod takeovers;
 pub(crate) mod zones;

@@ -10,7 +10,6 @@ use alluvium_storage::BranchId;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use super::SILENCE_LIMIT_MS;
 use crate::pages::Plane;
 use crate::pages::computes::{Life, Origin, has_first_rows, is_expected};
 use crate::pages::log::SimLog;
@@ -69,7 +68,7 @@ impl Host for SimHost {
         } else {
             let (origin, is_promotion) = state.candidate.take().expect("a primary has asked for its epoch");
             self.plane.nodes.promotions.fetch_add(u64::from(is_promotion), Ordering::Relaxed);
-            Origin { staleness_limit_ms: Some(SILENCE_LIMIT_MS), ..origin }
+            Origin { staleness_limit_ms: Some(0), ..origin }
         };
         let life = Life::new(self.plane.clone(), self.process.clone(), origin);
         life.serve(compute);
@@ -88,6 +87,13 @@ impl Host for SimHost {
     }
 
     fn close_port(&self) {}
+
+    async fn is_listening(&self, address: &str) -> bool {
+        let id = address.parse().expect("addresses here are numbers of processes");
+        let is_open = self.plane.nodes.running().iter().any(|node| node.process.id == id);
+        let is_hidden = self.plane.nodes.ports_are_hidden.load(Ordering::Relaxed);
+        is_open && !is_hidden && self.plane.sim.with(|world| world.links.carry(self.process.id, id))
+    }
 
     fn crash(&self) -> ! {
         self.process.end();

@@ -10,12 +10,12 @@ mod operator;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
-use alluvium_failover::{Clients, ComputeNode, NodeConfig, NodeError, RoleSource, Served};
+use alluvium_failover::{Cause, Clients, ComputeNode, NodeConfig, NodeError, RoleSource, Served};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use host::SimHost;
 use parking_lot::Mutex;
@@ -30,7 +30,9 @@ use crate::threads::{block_on, spawn};
 use crate::world::MAIN;
 
 /// The program's default of `--log-silence`.
-pub const SILENCE_LIMIT_MS: u64 = 500;
+const SILENCE_LIMIT_MS: u64 = 500;
+/// The read lease that follows from it.
+const READ_LEASE_MS: u64 = 200;
 
 /// The nodes of a run.
 #[derive(Default)]
@@ -41,6 +43,8 @@ pub struct Nodes {
     clients_are_away: watch::Sender<bool>,
     operator: Mutex<Option<JoinHandle<()>>>,
     promotions: AtomicU64,
+    /// Standbys find the port of a live primary closed.
+    ports_are_hidden: AtomicBool,
 }
 
 /// A node whose process runs.
@@ -104,6 +108,19 @@ impl Plane {
         self.nodes.running().iter().find(|node| node.writes()).map(|node| node.process.id)
     }
 
+    /// The process of the only node that accepts writes, and the cause of its promotion.
+    pub fn sole_primary(&self) -> Option<(Arc<Process>, Option<Cause>)> {
+        let mut writers = self.nodes.running();
+        writers.retain(Running::writes);
+        let [node] = &writers[..] else { return None };
+        Some((node.process.clone(), node.served.borrow().takeover))
+    }
+
+    /// Makes standbys take a primary for dead as soon as its connections break, or ends that.
+    pub fn hide_ports(&self, are_hidden: bool) {
+        self.nodes.ports_are_hidden.store(are_hidden, Ordering::Relaxed);
+    }
+
     /// The cluster's directory, as `alluvium ctl` reaches it.
     fn instances(&self) -> Computes {
         Computes::new(self.log.clone(), self.log.clone(), self.clock(CLIENT))
@@ -159,6 +176,7 @@ fn assemble(plane: &Arc<Plane>, process: &Arc<Process>, options: FailoverOptions
         compute: ComputeConfig {
             name: name(process.id),
             silence_limit: Some(Duration::from_millis(SILENCE_LIMIT_MS)),
+            read_lease: Some(Duration::from_millis(READ_LEASE_MS)),
             ..plane.compute_config(process)
         },
         roles,
@@ -166,7 +184,8 @@ fn assemble(plane: &Arc<Plane>, process: &Arc<Process>, options: FailoverOptions
         drain_timeout: Duration::from_millis(options.drain_timeout_ms),
         owns_process: true,
     };
-    let record = Node { zone: plane.zone_of(process.id), ..Node::new(process.id.to_string(), NodeState::Starting) };
+    let (zone, peer_address) = (plane.zone_of(process.id), process.id.to_string());
+    let record = Node { zone, peer_address, ..Node::new(process.id.to_string(), NodeState::Starting) };
     let record = watch::Sender::new(record);
     ComputeNode { host, clients, config, record, served: watch::Sender::new(Served::new(MAIN, log)) }
 }

@@ -19,6 +19,8 @@ enum Action {
     PrimaryCrash,
     /// The primary does nothing for a while, and goes on.
     PrimaryPause,
+    /// The primary runs on without connections to the log for a while. Standbys may find its port closed.
+    PrimaryDisconnect,
     /// Any node gets SIGTERM.
     NodeStop,
     /// An operation that gives nodes of the primary instance an order.
@@ -31,7 +33,8 @@ enum Action {
     ClientsLeave,
 }
 
-const ON_PROCESSES: &[Action] = &[Action::PrimaryCrash, Action::PrimaryPause, Action::NodeStop];
+const ON_PROCESSES: &[Action] =
+    &[Action::PrimaryCrash, Action::PrimaryPause, Action::PrimaryDisconnect, Action::NodeStop];
 const ON_INSTANCES: &[Action] = &[
     Action::Order(Verb::Switchover),
     Action::Order(Verb::Failover),
@@ -78,6 +81,10 @@ async fn act(plane: &Plane, action: Action, options: FailoverOptions) -> bool {
         Action::PrimaryCrash => return on_node(Running::writes, &|node| node.process.end()),
         Action::PrimaryPause => {
             return on_node(Running::writes, &|node| node.process.pause_until(sim.now() + draw(300, 4_000)));
+        }
+        Action::PrimaryDisconnect => {
+            plane.hide_ports(draw(0, 2) > 0);
+            return on_node(Running::writes, &|node| node.process.disconnect_until(sim.now() + draw(0, 600)));
         }
         Action::NodeStop => return on_node(|_| true, &|node| node.stop.send_modify(|stop| *stop = true)),
         Action::Order(verb) => begin(plane, verb, PRIMARY, None).await,
