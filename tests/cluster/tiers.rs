@@ -51,6 +51,33 @@ fn pages_from(compute: &Tier, tier: &str) -> f64 {
     metric(compute, &name)
 }
 
+/// The timing of the policy is tested in `control/cluster/src/tests/memory.rs`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn memory_follows_the_load_and_the_excess_is_borrowed() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    let node = cache_node(&cluster.log.addresses().join(","), "lender", &["--max-memory", "1GiB"]);
+    cluster.start_pages("pages");
+    cluster.compute_options = options("--node-name writer --min-memory 64MiB --memory 72MiB");
+    cluster.start_compute();
+    let compute = cluster.compute.as_ref().expect("it runs");
+    // 72 pages for each MiB.
+    let has_mib = |mib: f64| (metric(compute, "alluvium_cache_capacity_pages") - 72.0 * mib).abs() < 2.0;
+    wait_until("the idle compute has shrunk", || has_mib(64.0)).await;
+
+    let ballast = Ballast::load(cluster.address()).await;
+    let has_lent = || metric(&node, "alluvium_cache_node_capacity_bytes") > f64::from(64 << 20);
+    let began = Instant::now();
+    while !(has_mib(72.0) && has_lent()) {
+        assert!(began.elapsed() < 2 * PATIENCE, "the compute does not grow and borrow");
+        ballast.check().await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    assert!(metric(compute, "alluvium_compute_resizes_total") >= 2.0);
+    let events = alluvium_cluster::health::events::list(&cluster.log.client()).await.expect("the log answers");
+    assert!(events.iter().any(|event| event.kind.starts_with("memory.") && event.subject == "writer"), "{events:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fault_of_a_cache_is_only_a_miss() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -1,20 +1,17 @@
-//! Options of a compute's caches below its memory, and the resizing of that memory.
+//! Options of a compute's caches below its memory, and the limits of that memory's size.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::Node;
-use alluvium_cluster::memory::MemoryDirectory;
+use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_compute::{MemoryScale, TierConfig};
 use alluvium_pagecache::client::CacheClient;
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::grpc::GrpcCacheClient;
 use alluvium_pagecache::pool::CachePool;
 use clap::Args;
-use tokio::sync::watch;
 
-use crate::admin::status::Served;
 use crate::options::remote::Cluster;
 use crate::options::size;
 use crate::options::zone::ZoneArguments;
@@ -25,8 +22,6 @@ use crate::process::shell;
 const DISK_CACHE_TIMES: u64 = 8;
 /// Default of `--max-memory`, as a multiple of `--memory`.
 const MAX_MEMORY_TIMES: u64 = 4;
-/// Interval at which a compute looks for a new size.
-const SIZE_POLL: Duration = Duration::from_millis(500);
 
 /// Options of `alluvium compute` for its caches.
 #[derive(Args)]
@@ -38,6 +33,11 @@ pub struct TierArguments {
     /// of the free space.
     #[arg(long, env = "ALLUVIUM_DISK_CACHE", value_parser = size::parse)]
     disk_cache: Option<u64>,
+
+    /// Let the memory for pages and uncommitted writes follow the working set, between this size and --memory. Default: the
+    /// size is fixed.
+    #[arg(long, env = "ALLUVIUM_MIN_MEMORY", value_parser = size::parse)]
+    min_memory: Option<u64>,
 
     /// Maximum memory to which `alluvium ctl node resize` can grow this compute. Default: 4 times --memory.
     #[arg(long, env = "ALLUVIUM_MAX_MEMORY", value_parser = size::parse)]
@@ -53,6 +53,16 @@ pub struct TierArguments {
 }
 
 impl TierArguments {
+    /// The least memory of a compute that starts with `memory_bytes`, if its size follows the load.
+    pub fn min_memory_bytes(&self, memory_bytes: u64) -> Result<Option<u64>, String> {
+        match self.min_memory {
+            Some(least) if !(MIN_COMPUTE_BYTES..=memory_bytes).contains(&least) => {
+                Err(format!("--min-memory must be at least {} MiB, and at most --memory", MIN_COMPUTE_BYTES >> 20))
+            }
+            least => Ok(least),
+        }
+    }
+
     /// The largest memory of a compute that starts with `memory_bytes`.
     pub fn max_memory_bytes(&self, memory_bytes: u64) -> Result<u64, String> {
         let most = self.max_memory.unwrap_or(memory_bytes.saturating_mul(MAX_MEMORY_TIMES));
@@ -85,42 +95,5 @@ impl TierArguments {
             is_standby: false,
             memory: MemoryScale::up_to(self.max_memory_bytes(memory_bytes)? as f64 / memory_bytes as f64),
         })
-    }
-}
-
-/// Applies the size that an operator asks of this compute.
-pub struct Resizer {
-    pub directory: MemoryDirectory,
-    pub name: String,
-    pub scale: MemoryScale,
-    /// Memory of all hash tables at the size with which the process started.
-    pub operator_memory_bytes: u64,
-    pub record: watch::Sender<Node>,
-    pub served: watch::Receiver<Served>,
-}
-
-impl Resizer {
-    /// Works without end.
-    pub async fn run(self) {
-        let (first_bytes, most_bytes) = {
-            let record = self.record.borrow();
-            (record.memory_bytes, record.max_memory_bytes)
-        };
-        loop {
-            if let Ok(Some(wanted)) = self.directory.wanted_compute_bytes(&self.name).await {
-                let memory_bytes = wanted.min(most_bytes);
-                self.scale.set(memory_bytes as f64 / first_bytes as f64);
-                crate::process::memory::limit_statements(memory_bytes);
-                // Each role has a new server.
-                if let Some(server) = &self.served.borrow().server {
-                    server.operator_memory.set_limit(self.scale.of(self.operator_memory_bytes as usize));
-                }
-                let replace = |node: &mut Node| std::mem::replace(&mut node.memory_bytes, memory_bytes) != memory_bytes;
-                if self.record.send_if_modified(replace) {
-                    tracing::info!(memory_bytes, "changed the memory size of this compute node");
-                }
-            }
-            tokio::time::sleep(SIZE_POLL).await;
-        }
     }
 }

@@ -6,6 +6,7 @@ pub mod disk_cache;
 pub mod http;
 pub mod load;
 pub mod memory;
+pub mod resizer;
 pub mod server_log;
 pub mod shell;
 pub mod threads;

@@ -53,7 +53,7 @@ pub struct CacheArguments {
     #[arg(long, env = "ALLUVIUM_CACHE_MEMORY", default_value = "1GiB", value_parser = size::parse)]
     memory: u64,
 
-    /// Maximum size to which the cache can be resized. Default: --memory.
+    /// Maximum size to which the cache can be resized, or grows for computes that borrow memory. Default: --memory.
     #[arg(long, env = "ALLUVIUM_CACHE_MAX_MEMORY", value_parser = size::parse)]
     max_memory: Option<u64>,
 }

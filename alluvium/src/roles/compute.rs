@@ -30,8 +30,9 @@ use crate::options::backpressure::BackpressureArguments;
 use crate::options::remote::ClusterArguments;
 use crate::options::size;
 use crate::options::store::{S3Arguments, probe_key};
-use crate::options::tiers::{Resizer, TierArguments};
+use crate::options::tiers::TierArguments;
 use crate::process::directory::DataDirectory;
+use crate::process::resizer::Resizer;
 use crate::process::server_log::say;
 use crate::process::shell::CLUSTER;
 use crate::process::{load, shell};
@@ -160,6 +161,7 @@ pub fn run(arguments: ComputeArguments) -> Result<(), String> {
 }
 
 async fn serve(arguments: ComputeArguments) -> Result<(), String> {
+    let least_bytes = arguments.tiers.min_memory_bytes(arguments.memory)?;
     let metrics = alluvium_control::metrics::install()?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
@@ -272,8 +274,9 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
 
     let resizer = Resizer {
         directory: sizes,
-        name: node.config.compute.name.clone(),
-        scale: node.config.compute.tiers.memory.clone(),
+        metadata: log.clone(),
+        compute: node.config.compute.clone(),
+        least_bytes,
         operator_memory_bytes: node.host.operator_memory_bytes,
         record: node.record.clone(),
         served: node.served.subscribe(),

@@ -1,4 +1,5 @@
 //! A cache node's part in the cluster: it sends heartbeats, publishes its record, and takes the size that an operator asks for.
+//! Without such a size it lends its first one, and its share of the computes' loans besides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,6 +7,7 @@ use std::time::Duration;
 
 use alluvium_cluster::Refusal;
 use alluvium_cluster::instances::presence::SHOW_EVERY;
+use alluvium_cluster::memory::loans::{Absences, share};
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
 use tokio::time::{Instant, sleep};
 
@@ -48,8 +50,9 @@ impl CacheAgent {
 
     async fn rounds(mut self) {
         let (mut absent, mut has_failed) = (BTreeMap::new(), false);
+        let (first_bytes, mut borrowers) = (self.record.memory_bytes, Absences::default());
         loop {
-            let outcome = self.round(&mut absent).await;
+            let outcome = self.round(first_bytes, &mut absent, &mut borrowers).await;
             if let Err(error) = &outcome
                 && !has_failed
             {
@@ -65,9 +68,24 @@ impl CacheAgent {
         }
     }
 
-    async fn round(&mut self, absent: &mut BTreeMap<String, Instant>) -> Result<(), Refusal> {
-        let wanted = self.directory.wanted_cache_bytes(&self.name).await?;
-        let memory_bytes = wanted.map_or(self.record.memory_bytes, |wanted| wanted.min(self.record.max_memory_bytes));
+    async fn round(
+        &mut self,
+        first_bytes: u64,
+        absent: &mut BTreeMap<String, Instant>,
+        borrowers: &mut Absences,
+    ) -> Result<(), Refusal> {
+        let nodes = self.directory.cache_nodes().await?;
+        let wanted = match self.directory.wanted_cache_bytes(&self.name).await? {
+            Some(wanted) => wanted,
+            None if first_bytes >= self.record.max_memory_bytes => first_bytes,
+            None => {
+                let loans = self.directory.loans(borrowers, Instant::now()).await?;
+                let others = nodes.iter().filter(|node| node.name != self.name).map(|node| &node.record);
+                let all: Vec<_> = others.chain([&self.record]).collect();
+                first_bytes.saturating_add(share(&loans, &all, &self.record))
+            }
+        };
+        let memory_bytes = wanted.min(self.record.max_memory_bytes);
         let is_resized = memory_bytes != self.record.memory_bytes;
         if is_resized {
             tracing::info!(memory_bytes, "changed the memory size of this cache node");
@@ -79,7 +97,6 @@ impl CacheAgent {
         if is_resized || used_bytes.abs_diff(self.record.used_bytes) > memory_bytes / WORTH_TELLING {
             self.record.used_bytes = used_bytes;
         }
-        let nodes = self.directory.cache_nodes().await?;
         if !nodes.iter().any(|node| node.name == self.name && node.record == self.record) {
             self.directory.register_cache_node(&self.name, &self.record).await?;
         }

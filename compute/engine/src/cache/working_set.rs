@@ -18,6 +18,8 @@ const REGISTERS: usize = 1 << REGISTER_BITS;
 const RANKS: usize = 32;
 /// Frames swept each second: 1 GiB of pages, in about a millisecond.
 const SWEPT_FRAMES: u32 = 1 << 17;
+/// A larger cache is swept in so many seconds, so that a window of half a minute misses no frame.
+const LONGEST_SWEEP_SECONDS: u32 = 20;
 
 /// See the module.
 pub(super) struct WorkingSet {
@@ -73,7 +75,7 @@ impl PageCache {
     pub(crate) fn sweep_working_set(&self) {
         let (set, frames) = (&self.working_set, self.pool.touched_frames() - 1);
         let mut hand = set.hand.load(Ordering::Relaxed);
-        for _ in 0..frames.min(SWEPT_FRAMES) {
+        for _ in 0..frames.min(SWEPT_FRAMES).max(frames / LONGEST_SWEEP_SECONDS) {
             hand = hand % frames + 1;
             let header = self.pool.header(Frame(hand));
             if header.used.load(Ordering::Relaxed) {

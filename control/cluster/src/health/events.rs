@@ -14,6 +14,10 @@ use crate::metadata::{decode, encode};
 const EVENTS: &str = "events/";
 /// Number of events that are kept. With the limits on their texts they take about a tenth of the metadata map at most.
 pub const MAX_EVENTS: usize = 500;
+/// The beginning of the kinds of a compute's changes of size.
+pub(crate) const MEMORY_KINDS: &str = "memory.";
+/// Number of those that are kept: a load that comes and goes must not displace all other events.
+pub(crate) const MAX_MEMORY_EVENTS: usize = 100;
 const MAX_SUBJECT_BYTES: usize = 128;
 const MAX_MESSAGE_BYTES: usize = 512;
 /// The longest wait in [`record`].
@@ -94,10 +98,18 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
     );
 }
 
-async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {
+/// [`record`] without a limit of time.
+pub(crate) async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {
     metadata.compare_and_swap(&event.key(), None, Some(encode(event))).await?;
-    let stored = metadata.list(EVENTS).await?;
-    for (key, value) in &stored[..stored.len().saturating_sub(MAX_EVENTS)] {
+    let (mut stored, mut most) = (metadata.list(EVENTS).await?, MAX_EVENTS);
+    if event.kind.starts_with(MEMORY_KINDS) {
+        let mut alike = stored.clone();
+        alike.retain(|(key, value)| decode::<Event>(key, value).is_ok_and(|old| old.kind.starts_with(MEMORY_KINDS)));
+        if alike.len() > MAX_MEMORY_EVENTS {
+            (stored, most) = (alike, MAX_MEMORY_EVENTS);
+        }
+    }
+    for (key, value) in &stored[..stored.len().saturating_sub(most)] {
         metadata.compare_and_swap(key, Some(value.version), None).await?;
     }
     Ok(())

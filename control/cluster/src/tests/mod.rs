@@ -1,7 +1,8 @@
-//! Tests of slot assignment, agents and expiry.
+//! Tests of slot assignment, agents, expiry and the sizing of memory.
 
 #![allow(clippy::disallowed_methods, reason = "tests may read the clock")]
 
 mod agents;
 mod expiry;
+mod memory;
 mod plans;

@@ -2,12 +2,16 @@
 //!
 //! ```text
 //! volatile/caches/<name>   the address, zone and size of a cache node   CacheRecord
+//! volatile/loans/<name>    the memory that a compute borrows            Loan
 //! sizes/caches/<name>      the size asked of a cache node               bytes
 //! sizes/computes/<name>    the size asked of a compute                  bytes
 //! ```
 //!
 //! A process reads the size that is asked of it, applies it, and publishes the result in its record. The size outlives a restart
 //! under the same name.
+
+pub mod loans;
+pub mod sizer;
 
 use std::sync::Arc;
 use std::time::Duration;
