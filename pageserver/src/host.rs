@@ -57,7 +57,7 @@ impl PageHost {
     /// Serves nothing yet. `config` gives the limits: those of caches for all shards together, those of buffers for
     /// all shards of a branch.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> PageHost {
-        let caches = Caches::new(&config);
+        let caches = Caches::new(&config, &store);
         PageHost {
             first_generation: RwLock::new(config.first_generation),
             config,

@@ -50,7 +50,7 @@ impl PageServer {
         store: ObjectStore,
         log: Arc<dyn LogClient>,
     ) -> Result<PageServer, StartError> {
-        let caches = Caches::new(&config);
+        let caches = Caches::new(&config, &store);
         PageServer::start_beside(config, &caches, store, log).await
     }
 

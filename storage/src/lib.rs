@@ -1,5 +1,5 @@
 //! Storage formats and structures: IDs, pages, redo records, B+trees over a page source, key and row codecs, layer
-//! files, manifests and the object-store wrapper.
+//! files, manifests, the object-store wrapper and encryption.
 //!
 //! Nothing here opens a socket, reads a clock or knows SQL. What is persisted is defined in one file
 //! per format, each with its round-trip and rejection tests.
@@ -11,7 +11,7 @@
 //! - Every change goes through `redo`, which is pure and keeps the structure valid for any record. The writer and all
 //!   replayers therefore hold the same bytes.
 //! - `btree::prepare` checks all limits before the first record, so a page is never changed halfway.
-//! - An object is written once, or again with the same bytes by a repair. Manifests change only by `ObjectStore::swap`.
+//! - An object is written once, or again with the same content by a repair. Manifests change only by `ObjectStore::swap`.
 //!   The local store is our own, because that of `object_store` has neither conditional updates nor fsync.
 //! - **Absent:** sibling pointers in trees, and any decision that depends on LIST.
 
@@ -23,6 +23,7 @@ pub mod blocking;
 pub mod btree;
 pub mod bulk;
 pub mod commit;
+pub mod encryption;
 pub mod ids;
 pub mod key;
 pub mod layer;

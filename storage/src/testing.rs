@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::batch::{Batch, BatchDecoder, BatchEncoder, BatchSpan, MIN_PART_BYTES};
 use crate::btree::{PageReader, PageWriter, TreeError};
+use crate::encryption::MasterKeys;
 use crate::ids::{Epoch, Lsn, PageNo};
 use crate::page::{Page, meta};
 use crate::record::RedoOp;
@@ -178,4 +179,24 @@ impl Random {
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next_u64() % bound.max(1)
     }
+}
+
+/// A source of salts and keys that never repeats within a process, and is not secret.
+pub fn insecure_random(bytes: &mut [u8]) {
+    static DRAWN: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
+    for chunk in bytes.chunks_mut(8) {
+        let number = DRAWN.fetch_add(1, std::sync::atomic::Ordering::Relaxed).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        chunk.copy_from_slice(&number.to_le_bytes()[..chunk.len()]);
+    }
+}
+
+/// The text of master keys, each of which repeats one byte.
+pub fn master_key_text(keys: &[u8]) -> String {
+    keys.iter().map(|key| format!("{key:02x}").repeat(32) + "\n").collect()
+}
+
+/// The keys of [`master_key_text`].
+pub fn master_keys(keys: &[u8]) -> MasterKeys {
+    let text = master_key_text(keys);
+    MasterKeys::load(move || Ok(text.clone()), insecure_random).expect("the keys are well-formed")
 }

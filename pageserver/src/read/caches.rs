@@ -1,6 +1,7 @@
 //! Resources that the shards of one process share: caches of pages and layers, admission control, and time for compaction.
 
 use alluvium_storage::layer::{DiskCache, LayerCache};
+use alluvium_storage::object::ObjectStore;
 
 use crate::admission::Admission;
 use crate::compaction::ThrottleBudget;
@@ -22,10 +23,10 @@ pub struct Caches {
 }
 
 impl Caches {
-    /// With the limits of a configuration. A directory that cannot be used costs speed only.
-    pub fn new(config: &PageServerConfig) -> Caches {
+    /// With the limits of a configuration, for the layers of `store`. A directory that cannot be used costs speed only.
+    pub fn new(config: &PageServerConfig, store: &ObjectStore) -> Caches {
         let disk = config.cache_dir.as_ref().and_then(|directory| {
-            let opened = DiskCache::open(directory, config.cache_disk_bytes);
+            let opened = DiskCache::open(directory, config.cache_disk_bytes).map(|disk| disk.for_store(store));
             opened
                 .inspect_err(|error| {
                     tracing::warn!(

@@ -1,7 +1,8 @@
 //! Pieces of layers on local disk, so that a read need not go to a distant object store again.
 //!
 //! Nothing but speed depends on this: the directory may be deleted at any time, also while it is used, and what fails
-//! its checksum is fetched anew. A piece is a file of its own: the bytes and their CRC32, bound to the piece's name.
+//! its checksum is fetched anew. A piece is a file of its own: the bytes and their CRC32, bound to the piece's name. The
+//! bytes of an encrypted store are sealed with its data key, so the cache outlives the process as any other.
 //!
 //! The index of a layer is a file of the same form. Indexes have a share of the space that pieces cannot take, so a read whose index is
 //! not in memory still costs one request to the object store.
@@ -19,6 +20,7 @@ use tokio::sync::Semaphore;
 
 use super::single_flight::SingleFlight;
 use crate::blocking::blocking;
+use crate::encryption::{DataKeys, Purpose, SEAL_BYTES};
 use crate::local_cache::LocalCache;
 use crate::object::{ObjectError, ObjectStore};
 
@@ -50,6 +52,7 @@ pub struct DiskCache {
     reads: Arc<SingleFlight<Arc<str>, Result<Bytes, ObjectError>>>,
     /// Limit of requests to the object store. Pieces that are on disk do not wait for it.
     requests: Arc<Semaphore>,
+    keys: Option<DataKeys>,
 }
 
 fn piece_name(key: &str, number: u64) -> Arc<str> {
@@ -76,12 +79,6 @@ fn has_room(files: &Files, more_bytes: u64) -> bool {
     used_bytes + more_bytes <= capacity_bytes
 }
 
-/// False if there is no room, or the disk is full or missing. The bytes are then fetched again.
-async fn write(files: &Files, name: Arc<str>, content: Bytes, evicts: bool) -> bool {
-    let files = files.clone();
-    matches!(blocking(move || files.write(name, (), &content, evicts)).await, Some(Ok(Some(_))))
-}
-
 impl DiskCache {
     /// Uses a directory, and what an earlier run left in it, below a limit of bytes.
     pub fn open(directory: &Path, limit_bytes: u64) -> std::io::Result<DiskCache> {
@@ -90,7 +87,36 @@ impl DiskCache {
         let number = |name: &Arc<str>| u64::from_str_radix(name.rsplit('.').nth(1)?, 16).ok();
         let last_piece = Arc::new(pieces.keys(usize::MAX).iter().filter_map(number).max().unwrap_or(0).into());
         let requests = Arc::new(Semaphore::new(PIECES_AT_ONCE));
-        Ok(DiskCache { pieces, indexes, last_piece, repairs: Arc::default(), reads: Arc::default(), requests })
+        Ok(DiskCache {
+            pieces,
+            indexes,
+            last_piece,
+            repairs: Arc::default(),
+            reads: Arc::default(),
+            requests,
+            keys: None,
+        })
+    }
+
+    /// The same cache for the layers of `store`: encrypted if that is.
+    #[must_use]
+    pub fn for_store(self, store: &ObjectStore) -> DiskCache {
+        DiskCache { keys: store.data_keys().cloned(), ..self }
+    }
+
+    /// The keys, if there should be any; an error while the store's ring has not been read.
+    fn keys(&self) -> Result<Option<DataKeys>, ()> {
+        if self.keys.as_ref().is_some_and(|keys| keys.count() == 0) { Err(()) } else { Ok(self.keys.clone()) }
+    }
+
+    /// False if there is no room, or the disk is full or missing. The bytes are then fetched again.
+    async fn write(&self, files: &Files, name: Arc<str>, content: Bytes, evicts: bool) -> bool {
+        let (files, Ok(keys)) = (files.clone(), self.keys()) else { return false };
+        let write = move || {
+            let sealed = keys.map(|keys| keys.seal(Purpose::LayerCache, name.as_bytes(), &[&content]));
+            files.write(name, (), sealed.as_deref().unwrap_or(&content), evicts)
+        };
+        matches!(blocking(write).await, Some(Ok(Some(_))))
     }
 
     /// How often damage was found here, and mended from the object store.
@@ -125,9 +151,15 @@ impl DiskCache {
     }
 
     async fn read(&self, files: &Files, name: Arc<str>, counts_use: bool) -> Option<Bytes> {
-        let ((at, ()), files) = (files.find(&name, counts_use)?, files.clone());
+        let ((at, ()), files, keys) = (files.find(&name, counts_use)?, files.clone(), self.keys().ok()?);
         let mut bytes = vec![0; at.length as usize];
-        let read = blocking(move || files.read(&[(name, at)], &mut bytes).map(|()| Bytes::from(bytes))).await?;
+        let read = move || -> std::io::Result<Bytes> {
+            files.read(&[(name.clone(), at)], &mut bytes)?;
+            let Some(keys) = keys else { return Ok(bytes.into()) };
+            let content = keys.unseal(Purpose::LayerCache, name.as_bytes(), &bytes);
+            content.map(Bytes::from).inspect_err(|_| files.remove(&name)).map_err(std::io::Error::other)
+        };
+        let read = blocking(read).await?;
         if read.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound) {
             self.count_repair();
         }
@@ -146,12 +178,12 @@ impl DiskCache {
 
     /// Stores the encoded index of an object. False: the disk does not take it.
     pub(super) async fn keep_index(&self, key: &str, content: Bytes) -> bool {
-        write(&self.indexes, index_name(key), content, true).await
+        self.write(&self.indexes, index_name(key), content, true).await
     }
 
     async fn keep_piece(&self, key: &str, number: u64, content: Bytes, evicts: bool) -> bool {
         self.last_piece.fetch_max(number, Ordering::Relaxed);
-        write(&self.pieces, piece_name(key, number), content, evicts).await
+        self.write(&self.pieces, piece_name(key, number), content, evicts).await
     }
 
     /// Copies the first `prefix_bytes` of an immutable object, so that they can be read while the store is away. False: there is no
@@ -214,7 +246,8 @@ impl DiskCache {
             let fetched = store.get_range(key, range).await?;
             // A piece that could not be opened is still here. Replacing it would fail as well, and drop it.
             let kept = self.pieces.find(&piece_name(key, number), false);
-            if kept.is_none_or(|(at, ())| at.length as usize != fetched.len()) {
+            let file_bytes = fetched.len() + if self.keys.is_some() { SEAL_BYTES } else { 0 };
+            if kept.is_none_or(|(at, ())| at.length as usize != file_bytes) {
                 self.keep_piece(key, number, fetched.clone(), true).await;
             }
             Ok(fetched)

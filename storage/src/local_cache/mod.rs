@@ -4,6 +4,7 @@
 //! being reused are all misses. An entry that cannot be read or written is dropped.
 
 mod disk;
+mod encrypted;
 mod policy;
 
 use std::hash::Hash;
@@ -15,7 +16,10 @@ use parking_lot::Mutex;
 
 use disk::{CHECKSUM_BYTES, Directory};
 pub use disk::{Disk, LocalFile};
+use encrypted::EncryptedSlots;
 pub use policy::Replacement;
+
+use crate::encryption::local::FileKey;
 
 /// Slots that lie no further apart are read ahead by one request, with those between them.
 const NEAR_SLOTS: u32 = 2;
@@ -94,8 +98,12 @@ impl LocalCache<Arc<str>> {
 }
 
 impl<K: Key, T: Copy> LocalCache<K, T> {
-    /// An empty cache in the slots of one file. An entry has at most `slot_bytes`.
-    pub fn new(disk: Box<dyn Disk>, slot_bytes: usize, capacity_bytes: u64) -> Self {
+    /// An empty cache in the slots of one file. An entry has at most `slot_bytes`. The file is encrypted if the process encrypts its
+    /// [local files](crate::encryption::local).
+    pub fn new(mut disk: Box<dyn Disk>, slot_bytes: usize, capacity_bytes: u64) -> Self {
+        if let Some(key) = FileKey::new().filter(|_| slot_bytes > 0) {
+            disk = Box::new(EncryptedSlots::new(disk, slot_bytes, key));
+        }
         let index =
             Index { entries: Replacement::default(), slots: 0, free: Vec::new(), used_bytes: 0, capacity_bytes };
         LocalCache { disk, slot_bytes: slot_bytes as u64, index: Mutex::new(index) }

@@ -56,7 +56,7 @@ impl ObjectStore {
             })
             .await;
         match read {
-            Ok(found) => Ok(Some(found)),
+            Ok(found) => Ok(Some(Versioned { bytes: self.unseal(key, found.bytes).await?, ..found })),
             Err(ObjectError::NotFound { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -67,6 +67,7 @@ impl ObjectStore {
     pub async fn swap(&self, key: &str, expected: Option<&Versioned>, bytes: Bytes) -> Result<Versioned, SwapError> {
         let path = self.path(key)?;
         assert!(expected.is_none_or(|e| e.bytes != bytes), "swap of {key:?} must change the object");
+        let stored = self.seal(key, bytes.clone()).await?;
         let mut reason = String::new();
         for trial in 1..=self.retry.attempts() {
             if trial > 1 {
@@ -77,7 +78,7 @@ impl ObjectStore {
                 Some(found) => PutMode::Update(self.condition(found)),
             };
             let options = PutOptions { mode, ..Default::default() };
-            let error = match self.inner.put_opts(&path, PutPayload::from_bytes(bytes.clone()), options).await {
+            let error = match self.inner.put_opts(&path, PutPayload::from_bytes(stored.clone()), options).await {
                 Ok(put) if put.e_tag.is_some() => {
                     return Ok(Versioned { bytes, e_tag: put.e_tag, version: put.version });
                 }

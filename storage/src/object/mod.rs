@@ -7,6 +7,7 @@
 //!    change, so that reading them back tells whether a doubtful write took effect.
 //! 3. A put counts when it returns: locally the file and its directory have been synced by then.
 //! 4. Correctness never depends on [`ObjectStore::list`].
+//! 5. Offsets, lengths and comparisons are those of the content, also where the store is encrypted.
 
 pub mod duplicated;
 pub mod faults;
@@ -16,6 +17,7 @@ mod bucket;
 mod compare_and_swap;
 mod counted;
 mod durable_local;
+mod encrypted;
 mod error;
 mod foreign;
 mod probe;
@@ -39,6 +41,7 @@ use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, Pu
 pub use bucket::{Bucket, is_bucket_url};
 pub use compare_and_swap::{SwapError, Versioned};
 pub use durable_local::DurableLocal;
+pub use encrypted::{KeyRing, RING_OBJECTS, RingStatus};
 pub use error::ObjectError;
 pub use finding::{Finding, FindingSink};
 pub use foreign::ForeignObject;
@@ -61,6 +64,8 @@ pub struct ObjectStore {
     fallback: Option<Arc<ObjectStore>>,
     /// See [`ObjectStore::report`].
     sink: Option<FindingSink>,
+    /// See [`ObjectStore::with_master_keys`].
+    protection: encrypted::Protection,
 }
 
 impl ObjectStore {
@@ -75,6 +80,7 @@ impl ObjectStore {
             bare_e_tags: Arc::default(),
             fallback: None,
             sink: None,
+            protection: encrypted::Protection::None,
         }
     }
 
@@ -102,10 +108,10 @@ impl ObjectStore {
         }
     }
 
-    /// The part of this store in one directory.
+    /// The part of this store in one directory, for files that other programs read and write. It is never encrypted.
     pub fn below(&self, directory: &str) -> ObjectStore {
         let prefix = self.prefix.parts().chain([PathPart::from(directory)]).collect();
-        ObjectStore { prefix, fallback: None, ..self.clone() }
+        ObjectStore { prefix, fallback: None, ..self.unprotected() }
     }
 
     /// A store that lives as long as this value and its clones.
@@ -152,7 +158,7 @@ impl ObjectStore {
 
     /// Writes a whole object under a key with a single writer. May be repeated.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
-        let path = self.path(key)?;
+        let (path, bytes) = (self.path(key)?, self.seal(key, bytes).await?);
         self.retry
             .run(|| async {
                 let options = PutOptions { mode: PutMode::Overwrite, ..Default::default() };
@@ -165,13 +171,12 @@ impl ObjectStore {
     /// Reads an object whole.
     pub async fn get(&self, key: &str) -> Result<Bytes, ObjectError> {
         let path = self.path(key)?;
-        self.retry
-            .run(|| async {
-                let found = self.inner.get_opts(&path, GetOptions::default()).await;
-                let found = found.map_err(|e| ObjectError::from_get(key, e))?;
-                found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
-            })
-            .await
+        let read = self.retry.run(|| async {
+            let found = self.inner.get_opts(&path, GetOptions::default()).await;
+            let found = found.map_err(|e| ObjectError::from_get(key, e))?;
+            found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
+        });
+        self.unseal(key, read.await?).await
     }
 
     /// Reads exactly `range` of an object; an object that ends earlier is an error.
@@ -184,7 +189,7 @@ impl ObjectStore {
 
     async fn get_own_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let path = self.path(key)?;
-        let wanted = range.end.saturating_sub(range.start);
+        let stored = self.stored_range(&range);
         let trials = std::sync::atomic::AtomicU32::new(0);
         let bytes = self
             .retry
@@ -196,28 +201,32 @@ impl ObjectStore {
                     let reason = format!("it ends before byte {}", range.end);
                     return Err(ObjectError::Permanent { key: key.to_owned(), reason });
                 }
-                let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
+                let options = GetOptions { range: Some(GetRange::Bounded(stored.clone())), ..Default::default() };
                 let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;
                 found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
             })
             .await?;
+        let wanted = stored.end.saturating_sub(stored.start);
         if bytes.len() as u64 != wanted {
-            let reason = format!("asked for {wanted} bytes at {}, got {}", range.start, bytes.len());
+            self.confirm_key().await?;
+            let reason = format!("asked for {wanted} bytes at {}, got {}", stored.start, bytes.len());
             return Err(ObjectError::Permanent { key: key.to_owned(), reason });
         }
-        Ok(bytes)
+        self.unseal_range(key, &range, bytes).await
     }
 
     /// Whether an object is known to have fewer bytes. Asks once, and waits a second at most.
     pub async fn is_shorter_than(&self, key: &str, bytes: u64) -> bool {
         let Ok(path) = self.path(key) else { return false };
         let found = tokio::time::timeout(std::time::Duration::from_secs(1), self.inner.head(&path)).await;
-        matches!(found, Ok(Ok(object)) if object.size < bytes)
+        matches!(found, Ok(Ok(object)) if object.size < self.stored_range(&(0..bytes)).end)
+            && self.confirm_key().await.is_ok()
     }
 
     /// Deletes an object; one that is not there counts as deleted.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         let path = self.path(key)?;
+        self.keys_to_write().await?;
         self.retry
             .run(|| async {
                 match self.inner.delete(&path).await {

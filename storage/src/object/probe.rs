@@ -28,12 +28,15 @@ pub enum ProbeError {
 }
 
 impl ObjectStore {
-    /// Tries conditional PUTs on objects below `key`, a prefix of its own, and removes them again.
+    /// Tries conditional PUTs on objects below `key`, a prefix of its own, and removes them again. A store for which the
+    /// key is wrong or missing is refused first.
     pub async fn probe(&self, key: &str) -> Result<(), ProbeError> {
-        let outcome = self.probe_below(key).await;
+        self.check_key().await?;
+        let store = self.unprotected();
+        let outcome = store.probe_below(key).await;
         for name in (0..RACES).map(|round| format!("{key}/race-{round}")).chain([format!("{key}/one")]) {
             // What stays behind costs a few bytes.
-            let _ = self.delete(&name).await;
+            let _ = store.delete(&name).await;
         }
         outcome
     }

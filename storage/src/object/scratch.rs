@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 
 use super::{ObjectStore, RetryPolicy};
 use crate::blocking::blocking;
+use crate::encryption::{DataKeys, local};
 
 /// An object's file.
 #[derive(Clone, Debug)]
@@ -38,6 +39,7 @@ struct Object {
 pub struct Scratch {
     directory: Arc<PathBuf>,
     objects: Arc<Mutex<HashMap<Path, Object>>>,
+    keys: Option<DataKeys>,
 }
 
 impl fmt::Display for Scratch {
@@ -74,12 +76,12 @@ fn nameless(directory: &std::path::Path) -> std::io::Result<File> {
 impl Scratch {
     /// With files in a directory, which is made when the first is needed.
     pub fn new(directory: impl Into<PathBuf>) -> Scratch {
-        Scratch { directory: Arc::new(directory.into()), objects: Arc::default() }
+        Scratch { directory: Arc::new(directory.into()), objects: Arc::default(), keys: local::new_keys() }
     }
 
     /// The objects as a store.
     pub fn store(&self) -> ObjectStore {
-        ObjectStore::new(Arc::new(self.clone()), Path::default(), RetryPolicy::none())
+        ObjectStore::new(Arc::new(self.clone()), Path::default(), RetryPolicy::none()).with_data_keys(self.keys.clone())
     }
 
     /// Lets an object go, at once.

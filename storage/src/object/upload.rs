@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use object_store::ObjectStoreExt;
 use object_store::WriteMultipart;
 
+use super::encrypted::frames::{FRAME_BYTES, Sealer};
 use super::{ObjectError, ObjectStore};
 
 /// Bytes of one part. S3 wants at least 5 MiB; what takes 8, jemalloc gives back to the kernel at once.
@@ -18,6 +19,8 @@ pub struct Upload {
     key: String,
     pending: BytesMut,
     parts: Option<WriteMultipart>,
+    /// Set with `parts`, if the store is encrypted.
+    sealer: Option<Box<Sealer>>,
     written_bytes: u64,
 }
 
@@ -25,7 +28,7 @@ impl ObjectStore {
     /// Begins writing an object under a key with a single writer.
     pub fn upload(&self, key: &str) -> Upload {
         let pending = BytesMut::new();
-        Upload { store: self.clone(), key: key.to_owned(), pending, parts: None, written_bytes: 0 }
+        Upload { store: self.clone(), key: key.to_owned(), pending, parts: None, sealer: None, written_bytes: 0 }
     }
 }
 
@@ -72,24 +75,38 @@ impl Upload {
         }
         if self.parts.is_none() {
             let path = self.store.path(&self.key)?;
+            self.sealer = self.store.keys_to_write().await?.map(|keys| Box::new(Sealer::new(keys, &self.key)));
             let upload =
                 self.store.inner.put_multipart(&path).await.map_err(|e| ObjectError::from_put(&self.key, e))?;
             self.parts = Some(WriteMultipart::new_with_chunk_size(upload, self.store.part_bytes));
         }
         let parts = self.parts.as_mut().expect("set just above");
         parts.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(|e| ObjectError::from_put(&self.key, e))?;
-        parts.put(self.pending.split().freeze());
+        parts.put(match &mut self.sealer {
+            None => self.pending.split().freeze(),
+            Some(sealer) => {
+                // At least a byte stays for the last frame, which has the object's length.
+                let sent_bytes = (self.pending.len() - 1) / FRAME_BYTES * FRAME_BYTES;
+                let part = sealer.part(&self.pending[..sent_bytes]);
+                self.pending.copy_within(sent_bytes.., 0);
+                self.pending.truncate(self.pending.len() - sent_bytes);
+                part
+            }
+        });
         Ok(())
     }
 
     /// Makes the object exist, durably. Not repeated on failure: the caller begins anew under another key.
     pub async fn finish(self) -> Result<(), ObjectError> {
-        let Upload { store, key, pending, parts, .. } = self;
+        let Upload { store, key, pending, parts, sealer, .. } = self;
         let rest: Bytes = pending.freeze();
         match parts {
             None => store.put(&key, rest).await,
             Some(mut parts) => {
-                parts.put(rest);
+                parts.put(match sealer {
+                    Some(sealer) => sealer.last_part(&rest),
+                    None => rest,
+                });
                 parts.finish().await.map(|_| ()).map_err(|e| ObjectError::from_put(&key, e))
             }
         }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{FILES, SpillError, SpillSpace, WRITTEN_BYTES};
+use crate::encryption::TAG_BYTES;
+use crate::encryption::local::FileKey;
 
 /// The place of a block in its file, and its checksum.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +24,8 @@ pub struct BlockFile {
     space: Arc<SpillSpace>,
     /// Its length, all of which counts against `space`.
     bytes: AtomicU64,
+    /// With a key, each block is encrypted and ends with its tag. So no block is empty, and its offset is unique.
+    key: Option<FileKey>,
 }
 
 impl BlockFile {
@@ -32,25 +36,42 @@ impl BlockFile {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         std::fs::remove_file(&path)?;
         space.count_file();
-        Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0) }))
+        Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0), key: FileKey::new() }))
     }
 
     /// Appends a block of less than 4 GiB. Fails beyond the bound of the space.
     pub fn append(&self, block: &[u8]) -> Result<BlockPlace, SpillError> {
-        let length = u32::try_from(block.len()).map_err(|_| SpillError::TooLong)?;
+        let tag_bytes = if self.key.is_some() { TAG_BYTES } else { 0 };
+        let length = u32::try_from(block.len() + tag_bytes).map_err(|_| SpillError::TooLong)?;
         let bytes = u64::from(length);
         self.space.take(bytes)?;
         let offset = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         WRITTEN_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        self.file.write_all_at(block, offset)?;
-        Ok(BlockPlace { offset, length, crc: crc32fast::hash(block) })
+        let Some(key) = &self.key else {
+            self.file.write_all_at(block, offset)?;
+            return Ok(BlockPlace { offset, length, crc: crc32fast::hash(block) });
+        };
+        let mut sealed = [block, &[0; TAG_BYTES]].concat();
+        let (content, tag) = sealed.split_at_mut(block.len());
+        tag.copy_from_slice(&key.cipher(offset).seal(0, &[], content));
+        self.file.write_all_at(&sealed, offset)?;
+        Ok(BlockPlace { offset, length, crc: 0 })
     }
 
     /// Replaces `block` by the block at `place`.
     pub fn read(&self, place: BlockPlace, block: &mut Vec<u8>) -> Result<(), SpillError> {
         block.resize(place.length as usize, 0);
         self.file.read_exact_at(block, place.offset)?;
-        if crc32fast::hash(block) == place.crc { Ok(()) } else { Err(SpillError::Damaged) }
+        let is_sound = match &self.key {
+            None => crc32fast::hash(block) == place.crc,
+            Some(key) => {
+                let open = |(content, tag): (_, &mut _)| key.cipher(place.offset).open(0, &[], content, tag);
+                let is_sound = block.split_last_chunk_mut().is_some_and(open);
+                block.truncate(block.len().saturating_sub(TAG_BYTES));
+                is_sound
+            }
+        };
+        if is_sound { Ok(()) } else { Err(SpillError::Damaged) }
     }
 }
 

@@ -1,0 +1,108 @@
+//! [`MasterKeys`]: the operator's keys, as text: one on each line, in 64 hexadecimal digits.
+//!
+//! The first wraps key rings. The others only open rings, until a rotation has wrapped them anew.
+
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+
+use super::key::KEY_BYTES;
+use super::{DataKeys, Key, Purpose, Random, SALT_BYTES};
+use crate::blocking::blocking;
+
+/// Keys that the text may have.
+pub const MAX_MASTER_KEYS: usize = 16;
+
+/// The public name of a master key. It reveals nothing about the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fingerprint(pub u64);
+
+impl fmt::Display for Fingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl Fingerprint {
+    pub(super) fn of(key: &Key) -> Fingerprint {
+        let derived = key.derive(Purpose::Fingerprint, &[0; SALT_BYTES], &[]);
+        Fingerprint(u64::from_be_bytes(*derived.first_chunk().expect("it has 32 bytes")))
+    }
+}
+
+/// The keys and their source. Clones share them.
+#[derive(Clone)]
+pub struct MasterKeys {
+    source: Arc<dyn Fn() -> Result<String, String> + Send + Sync>,
+    /// Never empty.
+    keys: Arc<RwLock<Vec<Key>>>,
+    /// Held while the source is read, so that one command runs at a time.
+    reading: Arc<tokio::sync::Mutex<()>>,
+    random: Random,
+}
+
+impl fmt::Debug for MasterKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("MasterKeys").field(&self.fingerprints()).finish()
+    }
+}
+
+/// No error quotes the text.
+fn parse(text: &str) -> Result<Vec<Key>, String> {
+    let mut keys = Vec::new();
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let digits: Option<Vec<u32>> = line.chars().map(|digit| digit.to_digit(16)).collect();
+        let digits = digits.filter(|digits| digits.len() == 2 * KEY_BYTES).ok_or_else(|| {
+            format!("line {number} is not an encryption key of 64 hexadecimal digits; `openssl rand -hex 32` makes one")
+        })?;
+        keys.push(Key::new(std::array::from_fn(|at| (digits[2 * at] << 4 | digits[2 * at + 1]) as u8)));
+    }
+    match keys.len() {
+        0 => Err("there is no encryption key".to_owned()),
+        1..=MAX_MASTER_KEYS => Ok(keys),
+        _ => Err(format!("there are more than {MAX_MASTER_KEYS} encryption keys")),
+    }
+}
+
+impl MasterKeys {
+    /// Reads the text that `source` returns, which may block. It is called again for a rotation, and when a ring needs another key.
+    pub fn load(
+        source: impl Fn() -> Result<String, String> + Send + Sync + 'static,
+        random: Random,
+    ) -> Result<MasterKeys, String> {
+        let keys = Arc::new(RwLock::new(parse(&source()?)?));
+        Ok(MasterKeys { source: Arc::new(source), keys, reading: Arc::default(), random })
+    }
+
+    /// Reads the source again. After an error the keys stay as they were.
+    pub async fn reload(&self) -> Result<(), String> {
+        let (_reading, source) = (self.reading.lock().await, self.source.clone());
+        let text = blocking(move || source()).await.ok_or("the process is shutting down")??;
+        *self.keys.write() = parse(&text)?;
+        Ok(())
+    }
+
+    /// The names of the keys, in their order. There is at least one.
+    pub fn fingerprints(&self) -> Vec<Fingerprint> {
+        self.keys.read().iter().map(Fingerprint::of).collect()
+    }
+
+    /// The first key as a data key, with its name: for what processes share without a store, and may lose at a rotation.
+    pub fn first(&self) -> (Fingerprint, DataKeys) {
+        let key = self.keys.read()[0].clone();
+        (Fingerprint::of(&key), DataKeys::new(vec![key], self.random))
+    }
+
+    pub(super) fn find(&self, name: Fingerprint) -> Option<DataKeys> {
+        let key = self.keys.read().iter().find(|key| Fingerprint::of(key) == name)?.clone();
+        Some(DataKeys::new(vec![key], self.random))
+    }
+
+    pub(crate) fn random(&self) -> Random {
+        self.random
+    }
+}

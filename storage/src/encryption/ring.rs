@@ -1,0 +1,68 @@
+//! The stored form of a key ring: its data keys, sealed under a master key.
+//!
+//! ```text
+//!  "ALKR" · version u8 · master key's fingerprint u64 · count u32 · the keys, sealed under these 17 bytes as their name · CRC32
+//! ```
+//!
+//! The checksum tells damage from a wrong key. Every change adds a key, so the count orders the states of a ring.
+
+use bytes::Bytes;
+
+use super::key::KEY_BYTES;
+use super::{Fingerprint, Key, MasterKeys, Purpose};
+
+const MAGIC: &[u8; 4] = b"ALKR";
+const VERSION: u8 = 1;
+const HEAD_BYTES: usize = 17;
+/// Data keys of a ring: a rotation each day for 44 years.
+pub(crate) const MAX_DATA_KEYS: usize = 16_384;
+
+/// A ring that passes its checksum.
+#[derive(Clone, Debug)]
+pub(crate) struct SealedRing {
+    pub bytes: Bytes,
+    pub master: Fingerprint,
+    pub count: u32,
+}
+
+impl SealedRing {
+    /// `keys` under the first master key.
+    pub fn seal(keys: &[Key], masters: &MasterKeys) -> SealedRing {
+        let ((master, wrapping), count) = (masters.first(), keys.len() as u32);
+        let mut bytes = [&MAGIC[..], &[VERSION], &master.0.to_le_bytes(), &count.to_le_bytes()].concat();
+        let keys: Vec<&[u8]> = keys.iter().map(|key| &key.bytes()[..]).collect();
+        bytes.extend(wrapping.seal(Purpose::KeyRing, &bytes, &keys));
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        SealedRing { bytes: bytes.into(), master, count }
+    }
+
+    /// `None` if the bytes are damaged; an error if a newer release has written them.
+    pub fn decode(bytes: &Bytes) -> Result<Option<SealedRing>, String> {
+        let is_sound = |(body, crc): &(&[u8], &[u8; 4])| crc32fast::hash(body) == u32::from_le_bytes(**crc);
+        let body = bytes.split_last_chunk().filter(is_sound).and_then(|(body, _)| body.strip_prefix(MAGIC));
+        match body.and_then(<[u8]>::split_first) {
+            None => Ok(None),
+            Some((&VERSION, rest)) => Ok(rest.split_first_chunk().and_then(|(master, rest)| {
+                let (master, count) =
+                    (Fingerprint(u64::from_le_bytes(*master)), u32::from_le_bytes(*rest.first_chunk()?));
+                Some(SealedRing { bytes: bytes.clone(), master, count })
+            })),
+            Some((version, _)) => Err(format!("its key ring has format {version}, of a newer release")),
+        }
+    }
+
+    /// The data keys.
+    pub fn open(&self, masters: &MasterKeys) -> Result<Vec<Key>, String> {
+        let Some(wrapping) = masters.find(self.master) else {
+            let given: Vec<String> = masters.fingerprints().iter().map(ToString::to_string).collect();
+            return Err(format!(
+                "wrong encryption key: it needs the key {}, and was given {}",
+                self.master,
+                given.join(", ")
+            ));
+        };
+        let (head, sealed) = self.bytes[..self.bytes.len() - 4].split_at(HEAD_BYTES);
+        let keys = wrapping.unseal(Purpose::KeyRing, head, sealed).map_err(|_| "its key ring fails authentication")?;
+        Ok(keys.as_chunks::<KEY_BYTES>().0.iter().copied().map(Key::new).collect())
+    }
+}

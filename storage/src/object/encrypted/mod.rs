@@ -1,0 +1,165 @@
+//! Encrypted stores. Callers see content, with its own offsets and lengths; the store holds [`frames`].
+//!
+//! A store is encrypted from its first object on, or never. Its [`KeyRing`] is read when it is first needed, so that a process can
+//! start while the store is away. A process without a key looks for a ring once, and refuses a store that has one.
+//!
+//! Objects are copied between stores by reading and writing them, so each store has keys of its own. Names are relative to the
+//! store's prefix: a store may be moved as a whole by any tool.
+
+pub(super) mod frames;
+mod key_ring;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+pub use key_ring::{KeyRing, RING_OBJECTS, RingStatus};
+
+use super::{ObjectError, ObjectStore};
+use crate::encryption::{DataKeys, MasterKeys};
+
+/// The treatment of a store's objects.
+#[derive(Clone, Debug)]
+pub(super) enum Protection {
+    None,
+    /// Not encrypted, which is to be verified.
+    Refused(Arc<Unencrypted>),
+    /// Encrypted with keys that the store does not hold.
+    Keys(DataKeys),
+    Ring(Arc<KeyRing>),
+}
+
+#[derive(Debug)]
+pub(super) struct Unencrypted {
+    url: String,
+    /// The store has no ring, and has or is about to get an object, so it will never have one.
+    is_verified: AtomicBool,
+}
+
+impl ObjectStore {
+    /// The same store, encrypted under `masters`. Without them, one that refuses to work if it turns out to be encrypted. Errors
+    /// name `url`. It sends no request.
+    pub fn with_master_keys(self, url: &str, masters: Option<MasterKeys>) -> ObjectStore {
+        let protection = match masters {
+            Some(masters) => Protection::Ring(Arc::new(KeyRing::new(&self, url, masters))),
+            None => Protection::Refused(Arc::new(Unencrypted { url: url.to_owned(), is_verified: false.into() })),
+        };
+        ObjectStore { protection, ..self }
+    }
+
+    /// The same store, encrypted with keys that it does not hold, if there are any.
+    pub fn with_data_keys(self, keys: Option<DataKeys>) -> ObjectStore {
+        ObjectStore { protection: keys.map_or(Protection::None, Protection::Keys), ..self }
+    }
+
+    /// The stored bytes of the same objects.
+    pub(super) fn unprotected(&self) -> ObjectStore {
+        ObjectStore { protection: Protection::None, ..self.clone() }
+    }
+
+    /// The ring of a store that has master keys.
+    pub fn key_ring(&self) -> Option<&Arc<KeyRing>> {
+        if let Protection::Ring(ring) = &self.protection { Some(ring) } else { None }
+    }
+
+    /// The keys of an encrypted store. There are none until its ring has been read.
+    pub fn data_keys(&self) -> Option<&DataKeys> {
+        match &self.protection {
+            Protection::None | Protection::Refused(_) => None,
+            Protection::Keys(keys) => Some(keys),
+            Protection::Ring(ring) => Some(ring.keys()),
+        }
+    }
+
+    /// [`ObjectError::Url`] if the key is wrong or missing, or the store has unencrypted data although there is a key.
+    pub fn check_key(&self) -> BoxFuture<'_, Result<(), ObjectError>> {
+        Box::pin(async {
+            match &self.protection {
+                Protection::None | Protection::Keys(_) => Ok(()),
+                Protection::Ring(ring) => ring.check().await.map(drop),
+                Protection::Refused(unencrypted) => {
+                    if key_ring::read(&self.unprotected()).await?.iter().all(Option::is_none) {
+                        return Ok(());
+                    }
+                    let reason = "it is encrypted: set --encryption-key-file or --encryption-key-command".to_owned();
+                    Err(ObjectError::Url { url: unencrypted.url.clone(), reason })
+                }
+            }
+        })
+    }
+
+    async fn verify_unencrypted(&self, unencrypted: &Unencrypted) -> Result<(), ObjectError> {
+        if !unencrypted.is_verified.load(Ordering::Relaxed) {
+            self.check_key().await?;
+            unencrypted.is_verified.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// To be called before every change. `None`: the store is not encrypted.
+    pub(super) async fn keys_to_write(&self) -> Result<Option<&DataKeys>, ObjectError> {
+        match &self.protection {
+            Protection::None => Ok(None),
+            Protection::Refused(unencrypted) => self.verify_unencrypted(unencrypted).await.map(|()| None),
+            Protection::Keys(keys) => Ok(Some(keys)),
+            Protection::Ring(ring) => ring.prepare().await.map(Some),
+        }
+    }
+
+    /// To be called with everything that was read. `None`: the store is not encrypted.
+    async fn keys_to_read(&self, stored: &[u8]) -> Result<Option<&DataKeys>, ObjectError> {
+        match &self.protection {
+            Protection::Refused(unencrypted) => self.verify_unencrypted(unencrypted).await?,
+            // A key is unknown after a rotation. It counts as damage only if the ring, read after the object, lacks it too.
+            Protection::Ring(ring) if frames::newest_key(stored).max(1) > ring.keys().count() => {
+                ring.refresh().await?.then_some(()).ok_or_else(|| ring.not_encrypted())?;
+            }
+            _ => {}
+        }
+        Ok(self.data_keys())
+    }
+
+    /// The stored form of an object's content.
+    pub(super) async fn seal(&self, key: &str, content: Bytes) -> Result<Bytes, ObjectError> {
+        Ok(match self.keys_to_write().await? {
+            Some(keys) => frames::Sealer::new(keys, key).whole(&content),
+            None => content,
+        })
+    }
+
+    /// The content of a whole object.
+    pub(super) async fn unseal(&self, key: &str, stored: Bytes) -> Result<Bytes, ObjectError> {
+        Ok(match self.keys_to_read(&stored).await? {
+            Some(keys) => frames::open_whole(keys, key, &stored),
+            None => stored,
+        })
+    }
+
+    /// The bytes of the stored object that hold a range of its content.
+    pub(super) fn stored_range(&self, range: &Range<u64>) -> Range<u64> {
+        if self.data_keys().is_some() { frames::stored_range(range) } else { range.clone() }
+    }
+
+    /// A range of the content, from all of its [`ObjectStore::stored_range`].
+    pub(super) async fn unseal_range(
+        &self,
+        key: &str,
+        range: &Range<u64>,
+        stored: Bytes,
+    ) -> Result<Bytes, ObjectError> {
+        let Some(keys) = self.keys_to_read(&stored).await? else { return Ok(stored) };
+        frames::open_range(keys, key, range, &stored).ok_or_else(|| ObjectError::Permanent {
+            key: key.to_owned(),
+            reason: format!("it ends before byte {}", range.end),
+        })
+    }
+
+    /// To be called before a short object is taken for damaged: an unencrypted one is shorter than its frames would be.
+    pub(super) async fn confirm_key(&self) -> Result<(), ObjectError> {
+        self.keys_to_read(&[]).await.map(drop)
+    }
+}
