@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::object::ObjectStore;
 use futures::FutureExt;
 use metrics::histogram;
@@ -29,6 +30,7 @@ use crate::cluster::members::{Member, Members};
 use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::{CoreConfig, FetchRequest};
 use crate::disk::Disk;
+use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
 use crate::node::committed_tail::CommittedTail;
 use crate::node::shared::{Running, SharedNode};
@@ -98,6 +100,8 @@ pub struct LogStoreConfig {
     pub election_ticks: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
+    /// The keys of an encrypted log. A log is encrypted from its beginning, or never.
+    pub keys: Option<DataKeys>,
 }
 
 impl LogStoreConfig {
@@ -120,6 +124,7 @@ impl LogStoreConfig {
             tick_ms: 50,
             election_ticks: 14,
             heartbeat_ticks: 3,
+            keys: None,
         }
     }
 
@@ -145,6 +150,9 @@ impl LogStoreConfig {
         }
         if self.budget_bytes < 3 * self.segment_bytes {
             return invalid("budget_bytes must hold at least three segments");
+        }
+        if self.keys.as_ref().is_some_and(|keys| keys.count() == 0) {
+            return invalid("the key ring must have been read");
         }
         if self.tick_ms == 0 || self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
             return invalid("election_ticks must exceed heartbeat_ticks, and neither may be zero");
@@ -353,6 +361,7 @@ impl LogStore {
         mut transport: Box<dyn Transport>,
     ) -> Result<LogStore, OpenError> {
         config.check()?;
+        let disk = with_keys(disk, config.keys.clone());
         let spare = Spare::new(disk.clone(), config.segment_bytes, true);
         let maker = {
             let spare = spare.clone();

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Lsn};
 
 use crate::archive::LogState;
 use crate::client::LogChunk;
 use crate::disk::Disk;
+use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
 use crate::segment::{BranchCursor, Recovered, SegmentConfig, SegmentLog, Spare, StoreError};
 use crate::state_machine::StateMachine;
@@ -27,14 +29,14 @@ fn malformed(source: crate::wire::Malformed) -> StoreError {
 }
 
 impl Survivor {
-    /// Opens the directory of the segment files. Fails while the node runs.
-    pub fn open(directory: &Path) -> Result<Survivor, OpenError> {
+    /// Opens the directory of the segment files, with `keys` if they are encrypted. Fails while the node runs.
+    pub fn open(directory: &Path, keys: Option<DataKeys>) -> Result<Survivor, OpenError> {
         let unusable = |source: std::io::Error| match source.kind() {
             std::io::ErrorKind::WouldBlock => OpenError::InUse { directory: directory.to_owned() },
             _ => OpenError::Directory { directory: directory.to_owned(), source },
         };
         std::fs::metadata(directory).map_err(unusable)?;
-        Ok(Survivor::open_on(Arc::new(LocalDisk::open(directory).map_err(unusable)?))?)
+        Ok(Survivor::open_on(with_keys(Arc::new(LocalDisk::open(directory).map_err(unusable)?), keys))?)
     }
 
     /// The same on any disk.

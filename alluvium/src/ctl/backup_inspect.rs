@@ -18,6 +18,7 @@ use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{ConnectionRequest, Format, RowSink, Server};
+use alluvium_storage::encryption::local;
 use alluvium_storage::object::ObjectStore;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
@@ -65,13 +66,14 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
         .map_err(|error| format!("cannot create {}: {error}; see --temp-dir", path.display()))?;
     let scratch = Scratch(path);
     let objects = ObjectStore::open(&format!("file://{}/objects", scratch.0.display()), shell::retry_policy());
-    let objects = objects.map_err(message)?.with_fallback(backups.objects().clone());
+    let objects = objects.map_err(message)?.with_data_keys(local::new_keys()).with_fallback(backups.objects().clone());
     let restore = Restore::plan(Stores::single(objects.clone()), Source::View(backups.clone(), Some(id))).await;
     restore.map_err(message)?.run(renewal, &Progress::default()).await.map_err(message)?;
 
     let config = LogStoreConfig {
         peers: Vec::new(),
         segment_bytes: SEGMENT_BYTES,
+        keys: local::new_keys(),
         ..LogStoreConfig::new(scratch.0.join("log"))
     };
     let log = block_in_place(|| LogStore::open(config)).map_err(message)?;

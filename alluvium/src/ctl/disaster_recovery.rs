@@ -8,7 +8,6 @@ use alluvium_backup::{
 };
 use alluvium_control::admin::DisasterRecovery;
 use alluvium_logstore::survivor::Survivor;
-use alluvium_storage::object::ObjectStore;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -18,14 +17,30 @@ use super::api::{self, Api, HttpArguments, list};
 use super::output::{Consent, Output, message, with_progress};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
+use crate::options::encryption::EncryptionArguments;
 use crate::options::log::SecretOptions;
 use crate::options::remote::ClusterArguments;
+use crate::options::store::S3Arguments;
 use crate::process::directory::DataDirectory;
 use crate::process::shell;
 
 /// The options that the admin API lacks.
-const LOCAL_OPTIONS: &[&str] =
-    &["store", "archive", "survivor", "from", "backup", "from_dev", "verify", "log", "repair_from", "force"];
+const LOCAL_OPTIONS: &[&str] = &[
+    "store",
+    "archive",
+    "survivor",
+    "from",
+    "backup",
+    "from_dev",
+    "verify",
+    "log",
+    "repair_from",
+    "force",
+    "from_key_file",
+    "from_unencrypted",
+    "encryption_key_file",
+    "encryption_key_command",
+];
 
 /// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
@@ -51,6 +66,14 @@ pub struct RecoveryArguments {
     /// usable.
     #[arg(long, value_name = "DIRECTORY")]
     from_dev: Option<PathBuf>,
+
+    /// File with the encryption key of --from or --from-dev, if it differs from that of --store.
+    #[arg(long, value_name = "FILE", conflicts_with = "from_unencrypted")]
+    from_key_file: Option<String>,
+
+    /// The source of --from or --from-dev is not encrypted. With a key for --store, the restore encrypts the database.
+    #[arg(long)]
+    from_unencrypted: bool,
 
     /// Verify the checksum of every object of the backup before changing anything. This reads the whole backup.
     #[arg(long, conflicts_with_all = ["survivor", "from_dev"])]
@@ -95,12 +118,28 @@ pub fn time(us: u64) -> String {
 }
 
 /// The log in a data directory, which stays locked for as long as the first value lives.
-fn open_log(directory: &Path) -> Result<(DataDirectory, Arc<Survivor>), String> {
+async fn open_log(
+    directory: &Path,
+    encryption: &EncryptionArguments,
+) -> Result<(DataDirectory, Arc<Survivor>), String> {
     if !directory.join("log").is_dir() {
         return Err(format!("{} is not a data directory with a log", directory.display()));
     }
     let locked = DataDirectory::open(directory)?;
-    Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(message)?)))
+    let keys = encryption.ring_of_log(&directory.join("log")).await?.map(|ring| ring.keys().clone());
+    Ok((locked, Arc::new(Survivor::open(&directory.join("log"), keys).map_err(message)?)))
+}
+
+/// How the source is reached, and its key.
+fn source_options(arguments: &RecoveryArguments) -> Result<S3Arguments, String> {
+    let s3 = arguments.backup_s3.or(&arguments.stores.s3);
+    if arguments.from_key_file.is_none() && !arguments.from_unencrypted {
+        return Ok(s3);
+    }
+    if arguments.from.is_none() && arguments.from_dev.is_none() {
+        return Err("--from-key-file and --from-unencrypted need --from or --from-dev".to_owned());
+    }
+    Ok(S3Arguments { encryption: EncryptionArguments::of_file(arguments.from_key_file.clone()), ..s3 })
 }
 
 /// Refuses to fence a log that has a leader, or that cannot be asked.
@@ -155,22 +194,24 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
             None => through_api(&arguments, output).await,
         };
     }
-    let log = arguments.survivor.as_deref().or(arguments.from_dev.as_deref()).map(open_log).transpose()?;
+    let from = source_options(&arguments)?;
+    let log = match arguments.survivor.as_deref().or(arguments.from_dev.as_deref()) {
+        Some(directory) => Some(open_log(directory, &from.encryption).await?),
+        None => None,
+    };
     let source = match (&log, &arguments.from_dev, &arguments.from) {
         (Some((locked, survivor)), Some(_), _) => {
             let url = format!("file://{}", locked.sub("objects")?.display());
-            Source::Directory(ObjectStore::open(&url, shell::retry_policy()).map_err(message)?, survivor.clone())
+            Source::Directory(from.open(&url)?, survivor.clone())
         }
         (Some((_, survivor)), None, _) => Source::Survivor(survivor.clone()),
-        (None, _, Some(url)) => {
-            Source::Backup(open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?, arguments.backup)
-        }
+        (None, _, Some(url)) => Source::Backup(open_backups(&from, url)?, arguments.backup),
         (None, _, None) => arguments.backup.map_or(Source::Own, Source::OwnBackup),
     };
     let target = arguments.stores.open_checked().await?;
     if let Some(url) = &arguments.repair_from {
         check_log_is_down(&arguments).await?;
-        let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
+        let backups = open_backups(&from, url)?;
         for key in repair_archive(&target.archive, &backups).await.map_err(message)? {
             output.note(format!("Object {key:?} is repaired from the backup."));
         }

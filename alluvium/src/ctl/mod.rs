@@ -8,6 +8,7 @@ mod backup_inspect;
 mod branch;
 mod console;
 mod disaster_recovery;
+mod encryption;
 mod import;
 mod instance;
 mod log;
@@ -32,7 +33,7 @@ use self::output::Output;
 use crate::process::shell;
 
 /// The commands without `--api`.
-const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store"];
+const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store", "encryption"];
 
 /// The sections of `alluvium ctl --help`.
 const SUBJECTS: &[(&str, &[&str])] = &[
@@ -136,6 +137,10 @@ enum CtlCommand {
     ///
     /// It runs before the cluster exists, so it has no --api. With --store-endpoint, a missing bucket is created.
     PrepareStore(setup::PrepareArguments),
+    /// Shows and rotates the keys of encryption at rest.
+    ///
+    /// It works on the stores and the log service directly, also while the database runs, so it has no --api.
+    Encryption(Box<encryption::EncryptionCommandArguments>),
     /// Rebuilds a cluster after the log's disks were lost.
     ///
     /// The source is the cluster's object store, a surviving log node, a backup, or the directory of `alluvium dev`. With --api
@@ -200,6 +205,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output),
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,
+        CtlCommand::Encryption(arguments) => encryption::run(*arguments, output).await,
         CtlCommand::DisasterRecovery(arguments) => disaster_recovery::run(*arguments, matches, output).await,
     }
 }

@@ -53,10 +53,15 @@ pub struct PrepareArguments {
     wait: Duration,
 }
 
-/// Waits until the store can be used, as [`StoreArguments::open`] decides it.
+/// Waits until the store can be used, as [`StoreArguments::open`] decides it. With a key, an empty store gets its key ring.
 pub async fn prepare_store(PrepareArguments { store, wait }: PrepareArguments, output: Output) -> Result<(), String> {
     let begun = tokio::time::Instant::now();
-    while let Err(error) = store.open().await {
+    store.s3.encryption.masters()?;
+    let prepare = async || match store.open().await?.key_ring() {
+        Some(ring) => ring.prepare().await.map(drop).map_err(|error| error.to_string()),
+        None => Ok(()),
+    };
+    while let Err(error) = prepare().await {
         if begun.elapsed() >= wait {
             return Err(error);
         }

@@ -1,5 +1,6 @@
 //! The object stores and the archive of the log that the command line names.
 
+use std::path::Path;
 use std::time::Duration;
 
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
@@ -9,6 +10,7 @@ use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;
 
+use crate::options::encryption::{check_if_reachable, has_log};
 use crate::options::size;
 use crate::options::store::{S3Arguments, probe_key};
 use crate::process::shell;
@@ -26,7 +28,7 @@ const FINISH_WITHIN: Duration = Duration::from_secs(20);
 /// The stores of a database, for a process that can do without them.
 #[derive(Args)]
 pub struct StoreOptions {
-    /// Object store of the database: file:///directory or s3://bucket/prefix. The log is archived there, so the store alone is
+    /// Object store of the database: file:///directory, or a bucket at s3://, gs:// or az://. The log is archived there, so the store alone is
     /// enough for disaster recovery.
     #[arg(long, env = "ALLUVIUM_STORE", global = true)]
     pub store: Option<String>,
@@ -40,6 +42,11 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
+    /// The URLs that are given.
+    pub fn urls(&self) -> impl Iterator<Item = &String> {
+        self.store.iter().chain(&self.archive)
+    }
+
     fn with_archive(&self, objects: ObjectStore) -> Result<Stores, String> {
         let archive = self.archive.as_ref().map(|url| self.s3.open(url)).transpose()?;
         Ok(Stores { archive: archive.unwrap_or_else(|| objects.clone()), objects })
@@ -133,6 +140,11 @@ impl Archive {
     /// Its store.
     pub fn store(&self) -> &ObjectStore {
         &self.config.store
+    }
+
+    /// Refuses a wrong key before the log in `directory` is begun with it. A log that exists has a ring of its own for that.
+    pub async fn check_key_of_new_log(&self, directory: &Path) -> Result<(), String> {
+        if has_log(directory) { Ok(()) } else { check_if_reachable(self.store()).await }
     }
 
     /// Archives the last commits of a log's only node, after the result of [`start`] has been dropped.

@@ -19,11 +19,11 @@ use crate::process::shell;
 /// How the store of backups is reached, where that differs from the database's store.
 #[derive(Args, Clone)]
 pub struct BackupS3Arguments {
-    /// S3 endpoint of the backup store. Default: --store-endpoint.
+    /// Endpoint of the backup store; empty for the provider's own. Default: --store-endpoint.
     #[arg(long, env = "ALLUVIUM_BACKUP_ENDPOINT", global = true)]
     backup_endpoint: Option<String>,
 
-    /// S3 region of the backup store. Default: --store-region.
+    /// S3 region of the backup store; empty for none. Default: --store-region.
     #[arg(long, env = "ALLUVIUM_BACKUP_REGION", global = true)]
     backup_region: Option<String>,
 
@@ -35,10 +35,14 @@ pub struct BackupS3Arguments {
 impl BackupS3Arguments {
     /// These options, and for the rest those of the database's store.
     pub fn or(&self, store: &S3Arguments) -> S3Arguments {
+        let either = |own: &Option<String>, other: &Option<String>| {
+            own.clone().or(other.clone()).filter(|text| !text.is_empty())
+        };
         S3Arguments {
-            store_endpoint: self.backup_endpoint.clone().or_else(|| store.store_endpoint.clone()),
-            store_region: self.backup_region.clone().or_else(|| store.store_region.clone()),
+            store_endpoint: either(&self.backup_endpoint, &store.store_endpoint),
+            store_region: either(&self.backup_region, &store.store_region),
             store_credentials: self.backup_credentials.clone().or_else(|| store.store_credentials.clone()),
+            encryption: store.encryption.clone(),
         }
     }
 }
@@ -46,7 +50,7 @@ impl BackupS3Arguments {
 /// Where backups go, and how long they stay.
 #[derive(Args)]
 pub struct BackupTarget {
-    /// Backup store: file:///directory or s3://bucket/prefix. It must be empty initially, and be used by this database only.
+    /// Backup store: file:///directory, or a bucket at s3://, gs:// or az://. It must be empty initially, and be used by this database only.
     #[arg(long, env = "ALLUVIUM_BACKUP_TO", global = true)]
     backup_to: Option<String>,
 
@@ -149,11 +153,12 @@ impl Inspector for ChildInspector {
         let (url, s3) = self.backups.as_ref().expect("only a service with a store of backups verifies");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);
-        command.args(s3.store_endpoint.iter().flat_map(|endpoint| ["--backup-endpoint", endpoint]));
-        command.args(s3.store_region.iter().flat_map(|region| ["--backup-region", region]));
+        command.args(["--backup-endpoint", s3.store_endpoint.as_deref().unwrap_or_default()]);
+        command.args(["--backup-region", s3.store_region.as_deref().unwrap_or_default()]);
         if let Some(path) = &s3.store_credentials {
             command.arg("--backup-credentials").arg(path);
         }
+        s3.encryption.pass_to(&mut command);
         command.env("ALLUVIUM_LOG", "off");
         let output = tokio::task::spawn_blocking(move || command.output()).await;
         let output = output.map_err(|error| failed(error.into()))?.map_err(failed)?;

@@ -1,7 +1,7 @@
 //! Headings of the servers' options in `--help`. An option has the same heading in every role.
 
 /// Each heading with the beginnings of its options' names. The first match counts; other options stay under "Options".
-const HEADINGS: [(&str, &str); 11] = [
+const HEADINGS: [(&str, &str); 12] = [
     ("Connections", "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies"),
     ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls-"),
     ("Memory and local disk", "memory min-memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up"),
@@ -11,6 +11,7 @@ const HEADINGS: [(&str, &str); 11] = [
     ("Backpressure", "ingest-lag flush-lag archive-lag"),
     ("Planner statistics", "autovacuum"),
     ("Object store", "store"),
+    ("Encryption at rest", "encryption-"),
     ("Log archive", "archive no-archive"),
     ("Backups", "backup-"),
 ];

@@ -5,6 +5,7 @@ pub mod autovacuum;
 pub mod backpressure;
 pub mod backup;
 pub mod certificates;
+pub mod encryption;
 pub mod headings;
 pub mod log;
 pub mod remote;

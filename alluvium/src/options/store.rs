@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_storage::object::{Bucket, ObjectStore, S3Credentials, S3Options, create_bucket, is_bucket_url};
 use clap::Args;
 
+use crate::options::encryption::EncryptionArguments;
 use crate::process::shell;
 
 /// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
@@ -24,7 +25,7 @@ pub struct StoreArguments {
     pub s3: S3Arguments,
 }
 
-/// How a bucket is reached.
+/// How a bucket is reached, and the key of its content.
 #[derive(Args, Clone)]
 pub struct S3Arguments {
     /// Endpoint of a store other than the provider's: https://host:port, or http://host:port within a trusted network.
@@ -39,6 +40,9 @@ pub struct S3Arguments {
     /// of a service account. For az://, a connection string with the account's name and key.
     #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS", global = true)]
     pub store_credentials: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub encryption: EncryptionArguments,
 }
 
 impl StoreArguments {
@@ -55,8 +59,12 @@ pub fn probe_key(url: &str) -> Option<String> {
 }
 
 impl S3Arguments {
-    /// Opens a store without asking it anything.
+    /// Opens a store without asking it anything. To be called within a tokio runtime.
     pub fn open(&self, url: &str) -> Result<ObjectStore, String> {
+        self.encryption.protect(url, self.connect(url)?)
+    }
+
+    fn connect(&self, url: &str) -> Result<ObjectStore, String> {
         let cannot_open = |error| format!("cannot open the object store: {error}");
         if !url.starts_with("s3://") {
             return match is_bucket_url(url) {
@@ -74,7 +82,7 @@ impl S3Arguments {
         ObjectStore::open_with(url, &options, shell::retry_policy()).map_err(cannot_open)
     }
 
-    /// Opens a store that is to be written. A bucket is refused unless it honours conditional PUT.
+    /// Opens a store that is to be written. It is refused unless the key is right and, in a bucket, conditional PUT is honoured.
     pub async fn open_checked(&self, url: &str) -> Result<ObjectStore, String> {
         let store = self.open(url)?;
         self.check(url, &store).await.map(|()| store)
@@ -93,8 +101,8 @@ impl S3Arguments {
     }
 
     async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), String> {
-        let Some(key) = probe_key(url) else { return Ok(()) };
-        let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
+        let Some(key) = probe_key(url) else { return store.check_key().await.map_err(|error| error.to_string()) };
+        let lacks_bucket = |error: &str| error.contains("NoSuchBucket") || error.contains("ContainerNotFound");
         let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
         // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
         if url.starts_with("s3://")

@@ -8,8 +8,10 @@ use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_compute::{MemoryScale, TierConfig};
 use alluvium_pagecache::client::CacheClient;
 use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::encrypted::EncryptedClient;
 use alluvium_pagecache::grpc::GrpcCacheClient;
 use alluvium_pagecache::pool::CachePool;
+use alluvium_storage::encryption::MasterKeys;
 use clap::Args;
 
 use crate::options::remote::Cluster;
@@ -76,15 +78,20 @@ impl TierArguments {
         directory: &Path,
         cluster: &Cluster,
         nodes: MemoryDirectory,
+        masters: Option<MasterKeys>,
     ) -> Result<TierConfig, String> {
         let disk = Arc::new(LocalDisk::new(directory));
         let fitting =
             || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
         let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
-        let secret = cluster.secret.clone();
+        let (secret, key) = (cluster.secret.clone(), masters.map(|masters| masters.first()));
         let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
             let endpoint = shell::endpoint(address, "a cache node")?;
-            Ok(Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret)))
+            let node = Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret));
+            Ok(match key.clone() {
+                Some(key) => Arc::new(EncryptedClient::new(node, key)),
+                None => node,
+            })
         };
         let pool = Arc::new(CachePool::new(self.zone.name(), self.cache_latency_target, connect));
         tokio::spawn(pool.clone().follow(nodes));

@@ -27,6 +27,7 @@ use crate::frontend::branches::BranchSettings;
 use crate::frontend::host::{Port, PostgresHost};
 use crate::frontend::{FrontArguments, fragments};
 use crate::options::backpressure::BackpressureArguments;
+use crate::options::encryption::check_if_reachable;
 use crate::options::remote::ClusterArguments;
 use crate::options::size;
 use crate::options::store::{S3Arguments, probe_key};
@@ -105,7 +106,7 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_PAGES")]
     pages: Option<String>,
 
-    /// Object store of the page servers: file:///directory or s3://bucket/prefix. Columnar copies of tables are saved there.
+    /// Object store of the page servers: file:///directory, or a bucket at s3://, gs:// or az://. Columnar copies of tables are saved there.
     /// Without it, they are rebuilt from the rows after every start.
     #[arg(long, env = "ALLUVIUM_STORE")]
     store: Option<String>,
@@ -162,6 +163,7 @@ pub fn run(arguments: ComputeArguments) -> Result<(), String> {
 
 async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let least_bytes = arguments.tiers.min_memory_bytes(arguments.memory)?;
+    let masters = arguments.s3.encryption.masters()?;
     let metrics = alluvium_control::metrics::install()?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
@@ -184,7 +186,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let silence_limit = arguments.log_silence.max(LEAST_SILENCE);
     let compute = ComputeConfig {
         name,
-        tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone())?,
+        tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone(), masters)?,
         spill_directory: Some(temporary.clone()),
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
@@ -258,18 +260,22 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     admin::serve(admin_listener, metrics, tiers, access, routes.merge(alluvium_control::admin::router(api)));
     tokio::select! {
-        () = async {
+        checked = async {
             remote.wait_for_log(&log).await;
             crate::frontend::timeline::join(&*log).await;
-        } => {}
+            arguments.s3.encryption.check_against_log(&*log).await
+        } => checked?,
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }
     // Copies of columns in another database's store would answer queries with that one's rows.
-    if let Some(objects) = &node.host.objects
-        && let Ok(Err(DirectoryError::Mismatch(reason))) =
-            timeout(STORE_ANSWERS_WITHIN, Directory::new(log.clone()).is_store(objects)).await
-    {
-        return Err(reason);
+    if let Some(objects) = &node.host.objects {
+        let directory = Directory::new(log.clone());
+        let is_own = timeout(STORE_ANSWERS_WITHIN, directory.is_store(objects));
+        if let (_, Ok(Err(DirectoryError::Mismatch(reason)))) | (Err(reason), _) =
+            tokio::join!(check_if_reachable(objects), is_own)
+        {
+            return Err(reason);
+        }
     }
 
     let resizer = Resizer {

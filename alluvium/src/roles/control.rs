@@ -86,6 +86,9 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access.clone());
     let stores = arguments.stores.open_without_waiting()?;
+    if let Some(stores) = &stores {
+        crate::options::encryption::check_if_reachable(&stores.objects).await?;
+    }
     let backups =
         arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
     let api = Admin { write_address: arguments.write_address, backups, ..api };

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use alluvium_cluster::log_zones;
+use alluvium_cluster::{log_keys, log_zones};
 use alluvium_control::status::{ClusterStatus, StatusSource};
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
@@ -106,6 +106,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let token = cluster.secret.read(&addresses)?;
     cluster.secret.renew(&token)?;
     let is_unintended = !archive.no_archive;
+    let encryption = archive.stores.s3.encryption.clone();
     let archive = archive.archive(None)?;
     if archive.is_none() && is_unintended {
         tracing::warn!(
@@ -120,6 +121,11 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let (listener, _) = shell::bind(listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&data_dir)?;
+    let log_directory = directory.sub("log")?;
+    if let Some(archive) = &archive {
+        archive.check_key_of_new_log(&log_directory).await?;
+    }
+    let ring = encryption.ring_of_log(&log_directory).await?;
 
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let (incarnation, election_seed) = (rand::random(), rand::random());
@@ -132,7 +138,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         budget_bytes: log_budget,
         retention_bytes: log_retention.min(log_budget / 4),
         checkpoint_every_bytes: (segment_size / 8).min(8 << 20),
-        ..LogStoreConfig::new(directory.sub("log")?)
+        keys: ring.as_ref().map(|ring| ring.keys().clone()),
+        ..LogStoreConfig::new(log_directory)
     };
     let nodes = peers.len();
     let all = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
@@ -153,6 +160,10 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
+    if let Some((ring, masters)) = ring.zip(encryption.masters()?) {
+        let follower = log_keys::Follower { node: node_id, ring, masters, metadata: leader.clone() };
+        tokio::spawn(follower.run(member.store().clone()));
+    }
     tokio::spawn(log_zones::keep_published(node_id, zone.name().to_owned(), member.store().clone(), leader));
     let routes = readiness::of_log_node(member.store().clone(), credentials);
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);

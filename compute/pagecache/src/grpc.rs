@@ -10,6 +10,7 @@ use alluvium_proto::pagecache::cache_service_server::{CacheService, CacheService
 use alluvium_proto::pagecache::{
     OfferedPage, PutRequest, PutResponse, RenewRequest, RenewResponse, RenewedThroughRequest, RenewedThroughResponse,
 };
+use alluvium_storage::encryption::SEAL_BYTES;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use alluvium_transport::secret::{Secret, SecretSender};
@@ -53,7 +54,7 @@ impl CacheService for Service {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let PutRequest { keyspace, pages } = request.into_inner();
         for OfferedPage { page, page_lsn, valid_through, bytes } in pages {
-            if bytes.len() != PAGE_SIZE_BYTES || page_lsn > valid_through {
+            if ![PAGE_SIZE_BYTES, PAGE_SIZE_BYTES + SEAL_BYTES].contains(&bytes.len()) || page_lsn > valid_through {
                 return Err(Status::invalid_argument(format!(
                     "invalid cache request: page {page} has an invalid size or LSN range"
                 )));

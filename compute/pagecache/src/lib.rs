@@ -10,6 +10,7 @@
 //!
 //! - [`disk`]: one file on the compute's local disk. It starts empty with every compute.
 //! - [`node`]: the memory of an `alluvium cache` process, shared by all computes. [`pool`] is its client side.
+//! - [`encrypted`]: a client that gives a node only ciphertext.
 //! - [`page_list`]: the pages in use, from which other computes warm up.
 //!
 //! # Invariants
@@ -29,6 +30,7 @@
 pub mod agent;
 pub mod client;
 pub mod disk;
+pub mod encrypted;
 mod entry;
 pub mod grpc;
 pub mod node;

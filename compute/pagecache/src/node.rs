@@ -23,7 +23,25 @@ const PARTITIONS: u64 = 64;
 /// Keyspaces whose last renewal is remembered.
 const MAX_KEYSPACES: usize = 16_384;
 
-type Partition = Replacement<(Keyspace, PageNo), (Validity, Bytes)>;
+type Partition = Replacement<(Keyspace, PageNo), (Validity, Content)>;
+
+/// The bytes of an entry. An encrypted page is a little longer than a page: in one piece, the allocator would round it up by a quarter.
+struct Content {
+    page: Bytes,
+    rest: Box<[u8]>,
+}
+
+impl Content {
+    /// A copy: a slice would keep its whole message in memory.
+    fn new(bytes: &[u8]) -> Content {
+        let (page, rest) = bytes.split_at(bytes.len().min(PAGE_SIZE_BYTES));
+        Content { page: Bytes::copy_from_slice(page), rest: rest.into() }
+    }
+
+    fn bytes(&self) -> Bytes {
+        if self.rest.is_empty() { self.page.clone() } else { [&self.page[..], &self.rest].concat().into() }
+    }
+}
 
 /// See the module.
 pub struct CacheNode {
@@ -87,7 +105,7 @@ impl CacheNode {
         let found = partition.read(&(space, request.page)).filter(|(validity, _)| validity.answers(request));
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
-        found.map(|(validity, bytes)| PageImage { bytes: bytes.clone(), page_lsn: validity.page_lsn })
+        found.map(|(validity, content)| PageImage { bytes: content.bytes(), page_lsn: validity.page_lsn })
     }
 
     pub(crate) fn store(&self, space: Keyspace, CachedPage { page, validity, bytes }: CachedPage) {
@@ -100,8 +118,7 @@ impl CacheNode {
             None if partition.count() >= capacity => drop(partition.evict()),
             None => {}
         }
-        // A slice would keep its whole message in memory.
-        partition.insert((space, page), (validity, Bytes::copy_from_slice(&bytes)));
+        partition.insert((space, page), (validity, Content::new(&bytes)));
     }
 
     /// Takes time in proportion to the number of entries.

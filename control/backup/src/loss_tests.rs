@@ -171,7 +171,7 @@ async fn a_survivor_with_later_commits_is_not_ignored_after_a_restore() {
         let epoch = log.client().acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
         log.client().append(MAIN_BRANCH, epoch, Lsn::ZERO, vec![0; bytes as usize].into()).await.unwrap();
         log.shutdown();
-        match restore(&store, Source::Survivor(Arc::new(Survivor::open(directory.path()).unwrap()))).await {
+        match restore(&store, Source::Survivor(Arc::new(Survivor::open(directory.path(), None).unwrap()))).await {
             Ok(summary) => assert!(is_covered && summary.is_complete, "{summary:?}"),
             Err(error) => assert!(!is_covered && error.to_string().contains("their only copy"), "{error}"),
         }

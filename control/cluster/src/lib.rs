@@ -31,6 +31,7 @@
 pub mod branches;
 pub mod health;
 pub mod instances;
+pub mod log_keys;
 pub mod log_service;
 pub mod log_zones;
 pub mod memory;

@@ -195,6 +195,6 @@ pub(crate) fn to_log_error(error: &StoreError) -> LogError {
     match error {
         StoreError::NoSpace { .. } => LogError::NoSpace { reason },
         StoreError::Corrupt { .. } => LogError::Corrupt { reason },
-        StoreError::Io { .. } | StoreError::Version { .. } => LogError::Unavailable { reason },
+        StoreError::Io { .. } | StoreError::Version { .. } | StoreError::Key { .. } => LogError::Unavailable { reason },
     }
 }

@@ -5,11 +5,14 @@
 //! [`Disk::sync_directory`]; before that a crash may keep any part of them.
 
 mod direct;
+pub mod encrypted;
 pub mod local;
 pub mod simulated;
 
 use std::io;
 use std::sync::Arc;
+
+use alluvium_storage::encryption::DataKeys;
 
 /// One directory of files.
 pub trait Disk: Send + Sync {
@@ -34,6 +37,10 @@ pub trait Disk: Send + Sync {
     fn close(&self) {}
     /// Where the files are, for messages.
     fn location(&self) -> String;
+    /// The keys of an encrypted log: see [`encrypted::with_keys`].
+    fn keys(&self) -> Option<&DataKeys> {
+        None
+    }
 }
 
 /// One file.

@@ -13,7 +13,7 @@ use crate::cluster::members::{Members, Step};
 use crate::cluster::transport::Transport;
 use crate::core::{Core, LogIndex, PeerProgress, TermRuns};
 use crate::node::committed_tail::CommittedTail;
-use crate::segment::{Checkpoint, SegmentLog, StoreError};
+use crate::segment::{Checkpoint, StoreError};
 use crate::state_machine::StateMachine;
 use crate::state_machine::command::Command;
 
@@ -152,7 +152,7 @@ impl Node {
     /// next entry. If a cluster at rest had one disk less and its other nodes started again, these would look for a majority among the
     /// members from before the change, and perhaps not find it.
     fn follow_membership(&mut self) {
-        let bytes = SegmentLog::entry_bytes(0, 0);
+        let bytes = self.log.entry_bytes(0, 0);
         if self.log.ensure_room(self.unwritten_bytes + bytes).is_ok()
             && self.core.propose(Bytes::new(), Bytes::new()).is_ok()
         {

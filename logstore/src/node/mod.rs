@@ -320,7 +320,7 @@ impl Node {
                 &context,
             );
         }
-        let bytes = SegmentLog::entry_bytes(context.len(), data.len());
+        let bytes = self.log.entry_bytes(context.len(), data.len());
         if let Err(error) = self.admit_command(command, bytes) {
             return Err(Box::new((error, reply)));
         }

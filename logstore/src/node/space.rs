@@ -13,7 +13,7 @@ use crate::archive::ARCHIVE_KEY;
 use crate::client::LogError;
 use crate::client::subscription::to_log_error;
 use crate::cluster::identity::node_id;
-use crate::segment::{SegmentLog, StoreError};
+use crate::segment::StoreError;
 use crate::state_machine::command::Command;
 
 /// Room that only the log's own housekeeping may use, so that a full disk does not keep it from being trimmed.
@@ -122,7 +122,7 @@ impl Node {
     /// Reserves room for a peer's message. Dropping one that finds none is safe: the leader repeats it, and this node does not
     /// acknowledge meanwhile.
     pub(super) fn admit_message(&mut self, message: &Message) -> bool {
-        let entry_bytes = |entry: &Entry| SegmentLog::entry_bytes(entry.context.len(), entry.data.len());
+        let entry_bytes = |entry: &Entry| self.log.entry_bytes(entry.context.len(), entry.data.len());
         let room = match message.get_msg_type() {
             MessageType::MsgAppend if !message.entries.is_empty() => {
                 let bytes = self.unwritten_bytes + message.entries.iter().map(entry_bytes).sum::<u64>();

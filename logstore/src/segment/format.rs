@@ -11,7 +11,12 @@
 //! Integers are little-endian. The header CRC covers the payload CRC, and both are bound to the segment, so a record
 //! of another file cannot pass for one of this file. `synced` is what makes a torn tail distinguishable from
 //! corruption: a damaged record may be cut off only if no later record says that it had been durable.
+//!
+//! In an encrypted log, entries and checkpoints have bit 7 of their kind set, and their payload is sealed under the segment's
+//! sequence number, the kind, the index and the term. Its salt is random, because Raft uses indexes and offsets again. The checksums
+//! cover the ciphertext, so a wrong key is never taken for a torn tail.
 
+use alluvium_storage::encryption::{DataKeys, Purpose, UnsealError};
 use bytes::Bytes;
 
 /// Size of a record's header.
@@ -23,6 +28,8 @@ pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
 
 const MAGIC: u16 = 0xA175;
 const VERSION: u8 = 1;
+/// Flag of a kind: the payload is encrypted.
+const ENCRYPTED: u8 = 0x80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordKind {
@@ -45,6 +52,11 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
+    /// Whether an encrypted log encrypts it. The other kinds hold only Raft's numbers.
+    pub fn has_data(self) -> bool {
+        matches!(self, RecordKind::Entry | RecordKind::ConfChange | RecordKind::ConfChangeV2 | RecordKind::Checkpoint)
+    }
+
     fn from_byte(byte: u8) -> Option<RecordKind> {
         Some(match byte {
             1 => RecordKind::Header,
@@ -73,6 +85,7 @@ pub struct RecordHeader {
     /// Bytes of the segment that were durable when this was written.
     pub synced_bytes: u64,
     payload_crc: u32,
+    is_encrypted: bool,
 }
 
 /// Why bytes are not a record.
@@ -99,6 +112,23 @@ pub enum Damage {
     /// The payload's checksum does not match.
     #[error("WAL record payload checksum mismatch")]
     PayloadChecksum,
+    /// The record is as it was written, but this process cannot use it.
+    #[error(transparent)]
+    Key(#[from] KeyMismatch),
+}
+
+/// Why a record that passes its checksums is not decrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyMismatch {
+    /// The process has no key.
+    #[error("the WAL is encrypted, and no encryption key was given")]
+    Missing,
+    /// The process has a key, and the record is in plain text.
+    #[error("an encryption key was given, but the WAL is not encrypted")]
+    Unexpected,
+    /// The key ring is another log's or outdated, or the record is forged.
+    #[error("the WAL does not match its key ring: {0}")]
+    Wrong(UnsealError),
 }
 
 /// Bytes that a record with this payload takes.
@@ -115,6 +145,34 @@ pub fn put_record(
     synced_bytes: u64,
     parts: &[&[u8]],
 ) {
+    put_stored(buffer, sequence, kind as u8, (index, term), synced_bytes, parts);
+}
+
+/// The same with an encrypted payload, which is [`alluvium_storage::encryption::SEAL_BYTES`] longer.
+pub fn put_encrypted_record(
+    buffer: &mut Vec<u8>,
+    (sequence, keys): (u64, &DataKeys),
+    kind: RecordKind,
+    position: (u64, u64),
+    synced_bytes: u64,
+    parts: &[&[u8]],
+) {
+    let sealed = keys.seal(Purpose::LogRecord, sealed_name(sequence, kind, position).as_flattened(), parts);
+    put_stored(buffer, sequence, kind as u8 | ENCRYPTED, position, synced_bytes, &[&sealed]);
+}
+
+fn sealed_name(sequence: u64, kind: RecordKind, (index, term): (u64, u64)) -> [[u8; 8]; 4] {
+    [sequence, kind as u64, index, term].map(u64::to_le_bytes)
+}
+
+fn put_stored(
+    buffer: &mut Vec<u8>,
+    sequence: u64,
+    kind: u8,
+    (index, term): (u64, u64),
+    synced_bytes: u64,
+    parts: &[&[u8]],
+) {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     assert!(length <= MAX_PAYLOAD_BYTES, "record payload of {length} bytes exceeds {MAX_PAYLOAD_BYTES}");
     let mut payload_crc = crc32fast::Hasher::new();
@@ -124,7 +182,7 @@ pub fn put_record(
     let start = buffer.len();
     buffer.extend_from_slice(&MAGIC.to_le_bytes());
     buffer.push(VERSION);
-    buffer.push(kind as u8);
+    buffer.push(kind);
     buffer.extend_from_slice(&(length as u32).to_le_bytes());
     buffer.extend_from_slice(&index.to_le_bytes());
     buffer.extend_from_slice(&term.to_le_bytes());
@@ -154,7 +212,7 @@ pub fn decode_header(
     if bytes[2] != VERSION {
         return Err(Damage::Version(bytes[2]));
     }
-    let kind = RecordKind::from_byte(bytes[3]).ok_or(Damage::Kind(bytes[3]))?;
+    let kind = RecordKind::from_byte(bytes[3] & !ENCRYPTED).ok_or(Damage::Kind(bytes[3]))?;
     let length_bytes = u32_at(bytes, 4) as usize;
     if length_bytes > MAX_PAYLOAD_BYTES || record_bytes(length_bytes) as u64 > available_bytes {
         return Err(Damage::Length(length_bytes));
@@ -166,6 +224,7 @@ pub fn decode_header(
         term: u64_at(bytes, 16),
         synced_bytes: u64_at(bytes, 24),
         payload_crc: u32_at(bytes, 32),
+        is_encrypted: bytes[3] & ENCRYPTED != 0,
     })
 }
 
@@ -173,6 +232,21 @@ impl RecordHeader {
     /// Checks the payload that follows the header.
     pub fn check_payload(&self, payload: &[u8]) -> Result<(), Damage> {
         if crc32fast::hash(payload) == self.payload_crc { Ok(()) } else { Err(Damage::PayloadChecksum) }
+    }
+
+    /// The content of a checked payload, in a log that has `keys` or none.
+    pub fn decrypt(&self, sequence: u64, keys: Option<&DataKeys>, payload: Bytes) -> Result<Bytes, KeyMismatch> {
+        match keys {
+            Some(keys) if self.is_encrypted => {
+                let name = sealed_name(sequence, self.kind, (self.index, self.term));
+                keys.unseal(Purpose::LogRecord, name.as_flattened(), &payload)
+                    .map(Bytes::from)
+                    .map_err(KeyMismatch::Wrong)
+            }
+            None if self.is_encrypted => Err(KeyMismatch::Missing),
+            Some(_) if self.kind.has_data() => Err(KeyMismatch::Unexpected),
+            _ => Ok(payload),
+        }
     }
 }
 

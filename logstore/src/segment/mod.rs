@@ -79,6 +79,13 @@ pub enum StoreError {
         /// The version of its state machine.
         version: u8,
     },
+    /// The key is wrong or missing. The log was left unchanged.
+    #[error("cannot read the log in {location}: {reason}")]
+    Key {
+        /// The log's directory.
+        location: String,
+        reason: format::KeyMismatch,
+    },
     /// A write or fsync failed: the state of the disk is unknown and the node must stop.
     #[error("WAL I/O failed in {location} while {doing}: {source}")]
     Io {

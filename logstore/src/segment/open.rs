@@ -65,7 +65,7 @@ impl SegmentLog {
         };
         let file = disk.open(&file_name(sequence)).map_err(io("opening a segment"))?;
         let length_bytes = file.length_bytes().map_err(io("opening a segment"))?;
-        let segment = Segment::new(sequence, length_bytes, file, None);
+        let segment = Segment::new(&**disk, sequence, length_bytes, file, None);
         let header = segment.reader_at(0).next().map_err(|stop| read_error(disk, &segment, stop))?;
         let owner = header.payload.get(1..).and_then(|rest| rest.first_chunk());
         let owner = owner.ok_or_else(|| StoreError::corrupt(&**disk, sequence, 0, "malformed header"))?;
@@ -97,10 +97,14 @@ impl SegmentLog {
                 let reason = format!("the segment is truncated to {length_bytes} bytes");
                 return Err(StoreError::corrupt(&*disk, sequence, length_bytes, reason));
             }
-            segments.push(Segment::new(sequence, length_bytes, file, None));
+            segments.push(Segment::new(&*disk, sequence, length_bytes, file, None));
         }
         // Before any change. A head that cannot be read is dealt with below.
-        if let Some(Ok((_, checkpoint))) = segments.first().map(|first| first.read_checkpoint())
+        let head = segments.first().map(|first| first.read_checkpoint());
+        if let Some(Err(ReadStop::Damaged { damage: Damage::Key(reason), .. })) = head {
+            return Err(StoreError::Key { location: disk.location(), reason });
+        }
+        if let Some(Ok((_, checkpoint))) = head
             && let Some(&version) = checkpoint.machine.first().filter(|version| **version != state_machine::VERSION)
         {
             return Err(StoreError::Version { location: disk.location(), version });
@@ -190,10 +194,12 @@ fn is_complete(disk: &Arc<dyn Disk>, segment: &Segment) -> Result<bool, StoreErr
     }
 }
 
-/// A checksum that matches says that this was written so, by a newer version.
+/// A checksum that matches says that this was written so, by a newer version or under another key.
 fn refuse_newer(disk: &Arc<dyn Disk>, sequence: u64, offset: u64, damage: Damage) -> Result<(), StoreError> {
     match damage {
-        Damage::Version(_) | Damage::Kind(_) => Err(StoreError::corrupt(&**disk, sequence, offset, damage)),
+        Damage::Version(_) | Damage::Kind(_) | Damage::Key(_) => {
+            Err(StoreError::corrupt(&**disk, sequence, offset, damage))
+        }
         _ => Ok(()),
     }
 }

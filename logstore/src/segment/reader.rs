@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::{Bytes, BytesMut};
 use raft::eraftpb::{Entry, EntryType};
@@ -20,6 +21,7 @@ static ZEROS: [u8; PROBE_BYTES] = [0; PROBE_BYTES];
 /// Records of one segment in order, read block by block.
 pub(super) struct RecordReader {
     file: Arc<dyn DiskFile>,
+    keys: Option<DataKeys>,
     sequence: u64,
     length_bytes: u64,
     offset: u64,
@@ -29,8 +31,14 @@ pub(super) struct RecordReader {
 }
 
 impl RecordReader {
-    pub(super) fn new(file: Arc<dyn DiskFile>, sequence: u64, length_bytes: u64, offset: u64) -> Self {
-        RecordReader { file, sequence, length_bytes, offset, block: Bytes::new(), block_offset: offset }
+    pub(super) fn new(
+        file: Arc<dyn DiskFile>,
+        keys: Option<DataKeys>,
+        sequence: u64,
+        length_bytes: u64,
+        offset: u64,
+    ) -> Self {
+        RecordReader { file, keys, sequence, length_bytes, offset, block: Bytes::new(), block_offset: offset }
     }
 
     /// Offset of the next record.
@@ -55,6 +63,19 @@ impl RecordReader {
 
     /// The record at the current offset; moves past it.
     pub(super) fn next(&mut self) -> Result<Record, ReadStop> {
+        let stored = self.next_stored()?;
+        self.decrypt(stored)
+    }
+
+    fn decrypt(&self, Record { offset, header, payload }: Record) -> Result<Record, ReadStop> {
+        match header.decrypt(self.sequence, self.keys.as_ref(), payload) {
+            Ok(payload) => Ok(Record { offset, header, payload }),
+            Err(mismatch) => Err(ReadStop::Damaged { offset, damage: mismatch.into() }),
+        }
+    }
+
+    /// [`RecordReader::next`] without decryption.
+    fn next_stored(&mut self) -> Result<Record, ReadStop> {
         let offset = self.offset;
         let damaged = |damage| ReadStop::Damaged { offset, damage };
         let available = self.length_bytes.saturating_sub(offset);
@@ -71,6 +92,7 @@ impl RecordReader {
     }
 
     /// The next record that is valid, wherever it begins at or after the current offset; moves past it. `None` at the end.
+    /// Its payload is not decrypted.
     pub(super) fn resynchronize(&mut self) -> std::io::Result<Option<Record>> {
         const STEP: usize = format::RECORD_ALIGNMENT_BYTES;
         while self.offset + (RECORD_HEADER_BYTES as u64) <= self.length_bytes {
@@ -87,7 +109,7 @@ impl RecordReader {
                 continue;
             };
             self.offset += (candidate * STEP) as u64;
-            match self.next() {
+            match self.next_stored() {
                 Ok(record) => return Ok(Some(record)),
                 Err(ReadStop::Io(error)) => return Err(error),
                 Err(ReadStop::Damaged { .. }) => self.offset += STEP as u64,
@@ -143,7 +165,8 @@ impl EntryReader {
     /// Returns the next live entry with its segment and offset. The caller knows that one has been written.
     fn next(&mut self) -> Result<(Entry, u64, u64), StoreError> {
         loop {
-            let record = self.reader.next().map_err(|stop| self.set.read_error(self.segment.sequence(), stop))?;
+            let record =
+                self.reader.next_stored().map_err(|stop| self.set.read_error(self.segment.sequence(), stop))?;
             if record.header.kind == RecordKind::Seal {
                 let next = self.segment.sequence() + 1;
                 self.segment = self.set.get(next).ok_or_else(|| {
@@ -162,6 +185,7 @@ impl EntryReader {
                 continue;
             }
             let sequence = self.segment.sequence();
+            let record = self.reader.decrypt(record).map_err(|stop| self.set.read_error(sequence, stop))?;
             if let Some(entry) =
                 to_entry(&record).map_err(|reason| self.set.corrupt(sequence, record.offset, reason))?
             {

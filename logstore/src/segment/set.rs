@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use parking_lot::{Mutex, RwLock};
 
@@ -61,14 +62,21 @@ pub struct Segment {
     sequence: u64,
     length_bytes: u64,
     file: Arc<dyn DiskFile>,
+    keys: Option<DataKeys>,
     head: Mutex<Option<Arc<Head>>>,
     marks: Mutex<Vec<Mark>>,
 }
 
 impl Segment {
-    pub(super) fn new(sequence: u64, length_bytes: u64, file: Arc<dyn DiskFile>, head: Option<Head>) -> Arc<Segment> {
+    pub(super) fn new(
+        disk: &dyn Disk,
+        sequence: u64,
+        length_bytes: u64,
+        file: Arc<dyn DiskFile>,
+        head: Option<Head>,
+    ) -> Arc<Segment> {
         let head = Mutex::new(head.map(Arc::new));
-        Arc::new(Segment { sequence, length_bytes, file, head, marks: Mutex::default() })
+        Arc::new(Segment { sequence, length_bytes, file, keys: disk.keys().cloned(), head, marks: Mutex::default() })
     }
 
     /// Its place in the order of segments.
@@ -85,8 +93,12 @@ impl Segment {
         &self.file
     }
 
+    pub(super) fn keys(&self) -> Option<&DataKeys> {
+        self.keys.as_ref()
+    }
+
     pub(super) fn reader_at(&self, offset: u64) -> RecordReader {
-        RecordReader::new(self.file.clone(), self.sequence, self.length_bytes, offset)
+        RecordReader::new(self.file.clone(), self.keys.clone(), self.sequence, self.length_bytes, offset)
     }
 
     /// Remembers an accepted append.

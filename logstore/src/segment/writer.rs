@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
+use alluvium_storage::encryption::SEAL_BYTES;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::checkpoint::Checkpoint;
-use super::format::{RECORD_HEADER_BYTES, RecordKind, put_record, record_bytes};
+use super::format::{RECORD_HEADER_BYTES, RecordKind, put_encrypted_record, put_record, record_bytes};
 use super::set::{Head, Mark, Segment, SegmentSet};
 use super::spare::Spare;
 use super::{StoreError, end_marks, file_name};
@@ -145,8 +146,13 @@ impl SegmentLog {
     }
 
     /// The size of an entry in a segment.
-    pub fn entry_bytes(context_bytes: usize, data_bytes: usize) -> u64 {
-        record_bytes(2 + context_bytes + data_bytes) as u64
+    pub fn entry_bytes(&self, context_bytes: usize, data_bytes: usize) -> u64 {
+        self.data_record_bytes(2 + context_bytes + data_bytes)
+    }
+
+    /// The size of an entry's or a checkpoint's record.
+    fn data_record_bytes(&self, payload_bytes: usize) -> u64 {
+        record_bytes(payload_bytes + self.active.keys().map_or(0, |_| SEAL_BYTES)) as u64
     }
 
     /// The hard state that was written last.
@@ -169,7 +175,7 @@ impl SegmentLog {
             self.put_hard_state();
         }
         for entry in entries {
-            let bytes = Self::entry_bytes(entry.context.len(), entry.data.len());
+            let bytes = self.entry_bytes(entry.context.len(), entry.data.len());
             self.make_room(bytes, checkpoint)?;
             self.put_entry(entry);
             self.since_checkpoint_bytes += bytes;
@@ -177,7 +183,7 @@ impl SegmentLog {
         if self.since_checkpoint_bytes >= self.config.checkpoint_every_bytes {
             let state = checkpoint();
             let payload = state.encode();
-            if record_bytes(payload.len()) as u64 <= self.remaining_bytes() {
+            if self.data_record_bytes(payload.len()) <= self.remaining_bytes() {
                 self.put(RecordKind::Checkpoint, (state.index, state.term), &[&payload]);
                 self.since_checkpoint_bytes = 0;
             }
@@ -331,7 +337,11 @@ impl SegmentLog {
     }
 
     fn put(&mut self, kind: RecordKind, position: (u64, u64), parts: &[&[u8]]) {
-        put_record(&mut self.buffer, self.active.sequence(), kind, position, self.synced_bytes, parts);
+        let (buffer, sequence) = (&mut self.buffer, self.active.sequence());
+        match self.active.keys().filter(|_| kind.has_data()) {
+            Some(keys) => put_encrypted_record(buffer, (sequence, keys), kind, position, self.synced_bytes, parts),
+            None => put_record(buffer, sequence, kind, position, self.synced_bytes, parts),
+        }
     }
 
     fn put_hard_state(&mut self) {
@@ -385,7 +395,8 @@ impl SegmentLog {
         let (sequence, first_index) = (self.active.sequence() + 1, self.last_index + 1);
         let payload = checkpoint.encode();
         // The head's other two records are small.
-        let needed_bytes = bytes + RESERVED_BYTES + record_bytes(payload.len()) as u64 + 4 * RECORD_HEADER_BYTES as u64;
+        let needed_bytes =
+            bytes + RESERVED_BYTES + self.data_record_bytes(payload.len()) + 4 * RECORD_HEADER_BYTES as u64;
         self.active = new_segment(&self.disk, &self.spare, needed_bytes, sequence, first_index, checkpoint)?;
         self.start_segment(checkpoint, &payload, flags)
     }
@@ -459,5 +470,5 @@ pub(super) fn new_segment(
     let machine = StateMachine::decode(checkpoint.machine.clone())
         .map_err(|error| StoreError::corrupt(&**disk, sequence, 0, error))?;
     let head = Head::new(first_index, checkpoint.index, &machine);
-    Ok(Segment::new(sequence, length_bytes, file, Some(head)))
+    Ok(Segment::new(&**disk, sequence, length_bytes, file, Some(head)))
 }

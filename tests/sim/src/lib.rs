@@ -19,6 +19,7 @@
 //! missing or deleted. At the end, after the faults: a healed majority makes progress, or the whole cluster is in sync, and
 //! every page of every branch can be read.
 
+pub mod encryption;
 pub mod entropy;
 mod scenarios;
 

@@ -9,7 +9,6 @@ use alluvium_logstore::cluster::identity::raft_id;
 use alluvium_logstore::cluster::members::Members;
 use alluvium_logstore::cluster::transport::Transport;
 use alluvium_logstore::core::CoreConfig;
-use alluvium_logstore::disk::Disk;
 use alluvium_logstore::disk::simulated::SimulatedDisk;
 use alluvium_logstore::liveness::attachments::Attachments;
 use alluvium_logstore::node::step_driver::StepDriver;
@@ -205,7 +204,7 @@ impl Machine {
         self.busy_until = now;
         let mut outbox = Outbox { disk: self.disk.clone(), messages: Vec::new() };
         let syncs = self.disk.syncs();
-        let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
+        let disk = crate::encryption::log_disk(&self.disk);
         let spare = Spare::new(disk.clone(), self.sizes.segment_bytes, false);
         let config = config(raft_id(self.id, incarnation), election_seed, self.sizes);
         let mut node = Node::open(config, disk, spare, &mut outbox)?;

@@ -105,6 +105,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         std::process::exit(101);
     }));
     alluvium_sim::entropy::begin(seed);
+    alluvium_sim::encryption::begin(seed);
     // A thread whose hash tables draw from the seed.
     let simulate = move || match outage {
         true => format!("{:?}", alluvium_sim::away_for_an_hour(seed)),

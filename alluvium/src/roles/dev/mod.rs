@@ -140,6 +140,11 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let objects = stores.s3.open_checked(&url).await?;
     // An archive on the log's own disk protects nothing, but backups are made of it.
     let archive = arguments.archive.archive(arguments.backups.target.url().map(|_| url.as_str()))?;
+    let log_directory = directory.sub("log")?;
+    if let Some(archive) = &archive {
+        archive.check_key_of_new_log(&log_directory).await?;
+    }
+    let ring = stores.s3.encryption.ring_of_log(&log_directory).await?;
 
     // A sixteenth of the memory, as far as that makes sense: half for what consumers may ask for again, half for appends
     // under way.
@@ -149,7 +154,8 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         retention_bytes: shell::LOG_RETENTION_BYTES,
         recent_bytes: (log_memory / 2).clamp(1 << 20, 32 << 20),
         queue_bytes: (log_memory / 2).clamp(16 << 20, 64 << 20),
-        ..LogStoreConfig::new(directory.sub("log")?)
+        keys: ring.as_ref().map(|ring| ring.keys().clone()),
+        ..LogStoreConfig::new(log_directory)
     };
     if archive.is_some() {
         // A new log stays blank until it is known whether it continues a restore.

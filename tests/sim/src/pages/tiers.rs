@@ -13,6 +13,7 @@ use alluvium_compute::{MemoryScale, TierConfig};
 use alluvium_pagecache::agent::CacheAgent;
 use alluvium_pagecache::client::{CacheClient, CacheUnavailable, Renewal};
 use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::encrypted::EncryptedClient;
 use alluvium_pagecache::node::{CacheNode, ENTRY_BYTES};
 use alluvium_pagecache::pool::CachePool;
 use alluvium_pagecache::testing::MemoryDisk;
@@ -109,7 +110,11 @@ impl Plane {
             let (plane, from) = (Arc::downgrade(self), process.clone());
             let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
                 let id = address.parse().expect("addresses here are numbers");
-                Ok(Arc::new(Reached { plane: plane.clone(), from: from.clone(), id }))
+                let node = Arc::new(Reached { plane: plane.clone(), from: from.clone(), id });
+                Ok(match crate::encryption::is_on() {
+                    true => Arc::new(EncryptedClient::new(node, alluvium_storage::testing::master_keys(&[1]).first())),
+                    false => node,
+                })
             };
             let target = Duration::from_millis(options.latency_target_ms);
             let pool = Arc::new(CachePool::new(&self.zone_of(process.id), target, connect));

@@ -13,7 +13,6 @@ use alluvium_logstore::cluster::identity::raft_id;
 use alluvium_logstore::cluster::members::Members;
 use alluvium_logstore::cluster::transport::NoPeers;
 use alluvium_logstore::core::CoreConfig;
-use alluvium_logstore::disk::Disk;
 use alluvium_logstore::disk::simulated::SimulatedDisk;
 use alluvium_logstore::node::step_driver::StepDriver;
 use alluvium_logstore::node::{Node, NodeConfig};
@@ -151,7 +150,7 @@ impl Cluster {
         let archive = bucket.client(dice, &archive_gate, Budget::default());
         let own_id = raft_id(1, dice.next());
         let restored = starting_state(&archive, own_id).await.expect("a new or a restored store");
-        let files: Arc<dyn Disk> = Arc::new(disk.clone());
+        let files = crate::encryption::log_disk(&disk);
         let spare = Spare::new(files.clone(), SEGMENT_BYTES, false);
         let mut node = Node::open(node_config(own_id), files, spare, &mut NoPeers).expect("an empty disk");
         assert!(node.bootstrap_from(Members::default(), restored, &mut NoPeers).expect("a sound disk"));

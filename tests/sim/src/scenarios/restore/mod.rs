@@ -109,7 +109,7 @@ pub fn lose_and_restore(seed: u64) -> Restores {
 
 async fn simulate(dice: Dice) -> Restores {
     let report = Arc::new(Mutex::new(Restores::default()));
-    let (mut bucket, mut second) = (Bucket::default(), Bucket::default());
+    let (mut bucket, mut second) = (Bucket::of_seed(), Bucket::of_seed());
     let mut cluster = Cluster::start(&dice, &bucket, Ledger::default()).await;
     // Old clusters go on until the end.
     let mut old_clusters = Vec::new();
@@ -121,6 +121,8 @@ async fn simulate(dice: Dice) -> Restores {
             let (gate, report) = (cluster.shared.gate.clone(), report.clone());
             tokio::spawn(back_up(dice.clone(), (bucket.clone(), second.clone()), gate, report))
         });
+        bucket.rotate_meanwhile(&dice);
+        second.rotate_meanwhile(&dice);
         sleep(dice.between(6_000, 16_000)).await;
         let plain = |bucket: &Bucket| bucket.client(&dice, &Gate::open(), Budget::default());
         let (backups, deadline) = (BackupStore::new(plain(&second), dice.next()), now_us() + 4 * PATIENCE_MS * 1_000);
@@ -146,7 +148,7 @@ async fn simulate(dice: Dice) -> Restores {
             Way::Archive | Way::PromoteBackup => Source::Own,
             Way::Survivor => {
                 disk.restart(dice.next());
-                Source::Survivor(Arc::new(Survivor::open_on(Arc::new(disk)).expect("a sound disk")))
+                Source::Survivor(Arc::new(Survivor::open_on(crate::encryption::log_disk(&disk)).expect("a sound disk")))
             }
             Way::CopyBackup => {
                 // A repetition is to find the same backup.
@@ -156,8 +158,8 @@ async fn simulate(dice: Dice) -> Restores {
         };
         if uses_backup {
             verify_objects(&backups, None, &Progress::default()).await.expect("the newest backup is whole");
-            bucket = if way == Way::PromoteBackup { second.clone() } else { Bucket::default() };
-            second = Bucket::default();
+            bucket = if way == Way::PromoteBackup { second.clone() } else { Bucket::of_seed() };
+            second = Bucket::of_seed();
         } else {
             assert!(starting_state(&plain(&bucket), 1).await.is_err(), "an empty log begins beside a database");
         }

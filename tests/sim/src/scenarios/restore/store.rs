@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::encryption::MasterKeys;
 use alluvium_storage::object::RetryPolicy;
+use alluvium_storage::testing::{insecure_random, master_key_text};
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -43,12 +45,37 @@ impl Gate {
 
 /// The objects.
 #[derive(Clone, Default)]
-pub struct Bucket(Arc<InMemory>);
+pub struct Bucket(Arc<InMemory>, Option<KeyFile>);
+
+/// The master keys of an encrypted bucket, the newest first.
+type KeyFile = Arc<Mutex<Vec<u8>>>;
 
 /// Requests that a process makes before it is killed; `None`: it is not.
 pub type Budget = Arc<Mutex<Option<u64>>>;
 
 impl Bucket {
+    /// An empty one, which is encrypted if the seed is.
+    pub fn of_seed() -> Bucket {
+        Bucket(Arc::default(), crate::encryption::is_on().then(|| Arc::new(Mutex::new(vec![1]))))
+    }
+
+    /// Rotates the keys of an encrypted bucket twice within the next seconds. A rotation may be killed at any request.
+    pub fn rotate_meanwhile(&self, dice: &Dice) {
+        let (bucket, dice, Some(file)) = (self.clone(), dice.clone(), self.1.clone()) else { return };
+        tokio::spawn(async move {
+            for _ in 0..2 {
+                sleep(dice.between(1_000, 8_000)).await;
+                let next = file.lock()[0] + 1;
+                file.lock().insert(0, next);
+                let budget = Arc::new(Mutex::new(dice.percent(40).then(|| dice.between(1, 7))));
+                let store = bucket.client(&dice, &Gate::open(), budget);
+                if store.key_ring().expect("it has keys").rotate().await.is_ok() {
+                    file.lock().retain(|key| *key >= next);
+                }
+            }
+        });
+    }
+
     /// Keys and sizes of all objects, without a request.
     pub async fn objects(&self) -> Vec<(String, u64)> {
         let listed = self.0.list(None).map(|found| found.expect("memory does not fail"));
@@ -67,7 +94,10 @@ impl Bucket {
     pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> alluvium_storage::object::ObjectStore {
         let handle = Handle { inner: self.0.clone(), dice: dice.clone(), gate: gate.clone(), budget };
         let retry = RetryPolicy::exponential(6, Duration::from_millis(10), Duration::from_millis(100), || 0.5);
-        alluvium_storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry)
+        let store = alluvium_storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry);
+        let Some(file) = self.1.clone() else { return store };
+        let masters = MasterKeys::load(move || Ok(master_key_text(&file.lock())), insecure_random);
+        store.with_master_keys("simulated", Some(masters.expect("the keys are well-formed")))
     }
 }
 

@@ -1,0 +1,169 @@
+//! `alluvium ctl encryption`: shows and rotates the key rings of stores and logs.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_cluster::check_address;
+use alluvium_cluster::log_keys::{self, LogKeys, Rotation};
+use alluvium_storage::object::KeyRing;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::output::{Output, fields, message};
+use crate::options::archive::StoreOptions;
+use crate::options::backup::BackupS3Arguments;
+use crate::options::encryption::has_log;
+use crate::options::log::SecretOptions;
+use crate::options::remote::{Cluster, ClusterArguments};
+use crate::options::size;
+use crate::options::store::S3Arguments;
+use crate::process::shell;
+
+/// Between two looks at the log nodes.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Settings of `alluvium ctl encryption`.
+#[derive(Args)]
+pub struct EncryptionCommandArguments {
+    #[command(flatten)]
+    stores: StoreOptions,
+
+    /// Backup store whose key ring is included.
+    #[arg(long, env = "ALLUVIUM_BACKUP_TO", global = true)]
+    backup_to: Option<String>,
+
+    #[command(flatten)]
+    backup_s3: BackupS3Arguments,
+
+    /// Log nodes (host:port,host:port) of a running cluster. The key rings of all its log nodes are included.
+    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',', value_parser = check_address, global = true)]
+    log: Vec<String>,
+
+    #[command(flatten)]
+    secret: SecretOptions,
+
+    /// Data directory of `alluvium dev` or of a log node, running or not, whose key rings are included.
+    #[arg(long, value_name = "DIRECTORY", global = true)]
+    data_dir: Option<PathBuf>,
+
+    #[command(subcommand)]
+    command: EncryptionCommand,
+}
+
+#[derive(Subcommand)]
+enum EncryptionCommand {
+    /// Shows the master key and the data key of each key ring.
+    Status,
+    /// Adds a data key to each key ring, and wraps the ring under the first master key.
+    ///
+    /// To replace the master key, first give every process the new one, followed by the old one. Existing data is not rewritten.
+    Rotate {
+        /// How long to wait for the log nodes.
+        #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
+        wait: Duration,
+    },
+}
+
+/// The rings that this process reaches itself, with their places. All are opened before any is changed.
+async fn open_rings(arguments: &EncryptionCommandArguments) -> Result<Vec<(String, Arc<KeyRing>)>, String> {
+    let (s3, mut rings) = (&arguments.stores.s3, Vec::new());
+    let mut stores: Vec<(String, S3Arguments)> = arguments.stores.urls().map(|url| (url.clone(), s3.clone())).collect();
+    stores
+        .extend(arguments.backup_to.clone().filter(|url| !url.is_empty()).map(|url| (url, arguments.backup_s3.or(s3))));
+    if let Some(directory) = &arguments.data_dir {
+        let directory = std::path::absolute(directory).map_err(message)?;
+        let (log, objects) = (directory.join("log"), directory.join("objects"));
+        if !has_log(&log) {
+            return Err(format!("{} is not a data directory with a log", directory.display()));
+        }
+        rings.extend(s3.encryption.ring_of_log(&log).await?.map(|ring| (log.display().to_string(), ring)));
+        stores.extend(objects.is_dir().then(|| (format!("file://{}", objects.display()), s3.clone())));
+    }
+    for (url, s3) in stores {
+        let ring = s3.open(&url)?.key_ring().cloned().expect("there is a key");
+        if !ring.check().await.map_err(message)? {
+            return Err(format!("the object store {url} is empty: it has no key ring"));
+        }
+        rings.push((url, ring));
+    }
+    Ok(rings)
+}
+
+/// Every member of the log, with its record if it has one.
+async fn log_nodes(cluster: &Cluster) -> Result<BTreeMap<u64, Option<LogKeys>>, String> {
+    let members = cluster.log_operator("").status().await.map_err(message)?.nodes;
+    let records = log_keys::load(&*cluster.log()?).await.map_err(message)?;
+    Ok(members.iter().map(|node| (node.node_id, records.get(&node.node_id).cloned())).collect())
+}
+
+/// Why a log node's ring is not as it should be.
+fn problem(record: Option<&LogKeys>, rotation: Option<&Rotation>) -> Option<String> {
+    let Some(record) = record else { return Some("it is not encrypted, or has not started".to_owned()) };
+    let is_behind = |wanted: &Rotation| record.rotation != Some(wanted.id) || record.master != wanted.master;
+    record.problem.clone().or_else(|| rotation.is_some_and(is_behind).then(|| "it has not rotated its ring".to_owned()))
+}
+
+/// Shows or rotates. Fails if a log node is not encrypted, or has not followed.
+pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Result<(), String> {
+    let masters = arguments.stores.s3.encryption.masters()?;
+    let master = masters.ok_or("--encryption-key-file or --encryption-key-command is required")?.first().0.to_string();
+    let rings = open_rings(&arguments).await?;
+    let cluster = (!arguments.log.is_empty()).then(|| ClusterArguments::new(arguments.log, arguments.secret).cluster());
+    let cluster = cluster.transpose()?;
+    let (mut nodes, mut rotation) = (BTreeMap::new(), None);
+    match &cluster {
+        Some(cluster) => nodes = log_nodes(cluster).await?,
+        None if rings.is_empty() => {
+            return Err("name the key rings with --store, --backup-to, --log or --data-dir".to_owned());
+        }
+        None => {}
+    }
+    if let EncryptionCommand::Rotate { wait } = arguments.command {
+        // The log nodes first: they show whether the new key has been distributed.
+        if let Some(cluster) = &cluster {
+            let (wanted, begun) = (rotation.insert(Rotation { id: shell::clock_since_1970(), master }), Instant::now());
+            log_keys::request(&*cluster.log()?, wanted).await.map_err(message)?;
+            while begun.elapsed() < wait && nodes.values().any(|node| problem(node.as_ref(), Some(wanted)).is_some()) {
+                sleep(LOOK_EVERY).await;
+                nodes = log_nodes(cluster).await?;
+            }
+        }
+        if nodes.values().all(|node| problem(node.as_ref(), rotation.as_ref()).is_none()) {
+            for (_, ring) in &rings {
+                ring.rotate().await.map_err(|error| format!("{error}. Keep all keys, and run the command again."))?;
+            }
+        }
+    }
+
+    let of_ring = |(place, ring): &(String, Arc<KeyRing>)| {
+        let status = ring.status().expect("it has been read");
+        json!({ "place": place, "masterKey": status.master.to_string(), "dataKey": status.data_key, "problem": null })
+    };
+    let of_node = |(node, record): (&u64, &Option<LogKeys>)| {
+        let (master, data_key) = record.as_ref().map(|record| (&record.master, record.data_key)).unzip();
+        let problem = problem(record.as_ref(), rotation.as_ref());
+        json!({ "place": format!("log node {node}"), "masterKey": master, "dataKey": data_key, "problem": problem })
+    };
+    let rows: Vec<Value> = rings.iter().map(of_ring).chain(nodes.iter().map(of_node)).collect();
+    let is_sound = rows.iter().all(|row| row["problem"].is_null());
+    output.show(&json!({ "keyRings": rows }), |shown| {
+        fields(&shown["keyRings"], &["place", "masterKey", "dataKey", "problem"])
+    });
+    match (is_sound, arguments.command) {
+        (true, EncryptionCommand::Status) => Ok(()),
+        (true, EncryptionCommand::Rotate { .. }) => {
+            output.note(
+                "These key rings need only the first master key now. Any that is not listed still needs its old one.",
+            );
+            Ok(())
+        }
+        (false, EncryptionCommand::Status) => Err("a log node has a problem".to_owned()),
+        (false, EncryptionCommand::Rotate { .. }) => {
+            Err("not all log nodes have followed, and no store was changed. Keep all keys, and run the command again."
+                .to_owned())
+        }
+    }
+}

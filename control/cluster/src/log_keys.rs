@@ -1,0 +1,129 @@
+//! The key rings of log nodes, as the cluster sees them. Each ring lies beside its log, so only its node can rotate it.
+//!
+//! ```text
+//! volatile/log-keys/rotation       the last rotation that was asked for   Rotation
+//! volatile/log-keys/nodes/<number> the state of a node's ring             LogKeys
+//! ```
+//!
+//! Neither holds a key. A node that was down follows the last rotation when it returns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_logstore::LogStore;
+use alluvium_logstore::client::MetadataClient;
+use alluvium_storage::encryption::MasterKeys;
+use alluvium_storage::object::KeyRing;
+use serde::{Deserialize, Serialize};
+
+use crate::instances::operation::Refusal;
+use crate::metadata::{change, decode};
+
+const ROTATION: &str = "volatile/log-keys/rotation";
+const NODES: &str = "volatile/log-keys/nodes/";
+/// Interval at which a log node looks for a rotation.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The same after a rotation has failed: each attempt may run the operator's command.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// A request to all log nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    /// Differs from that of every earlier request.
+    pub id: u64,
+    /// The fingerprint of the master key that is to wrap the rings.
+    pub master: String,
+}
+
+/// The record of a log node that has a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogKeys {
+    /// The fingerprint of the master key that wraps its ring.
+    pub master: String,
+    /// The number of the data key that encrypts.
+    pub data_key: u32,
+    /// The last [`Rotation`] that it has followed.
+    pub rotation: Option<u64>,
+    /// Why it has not followed the newest one.
+    pub problem: Option<String>,
+}
+
+/// The records of the log nodes, by their numbers. Empty if the log is not encrypted.
+pub async fn load(metadata: &dyn MetadataClient) -> Result<BTreeMap<u64, LogKeys>, Refusal> {
+    let mut nodes = BTreeMap::new();
+    for (key, value) in metadata.list(NODES).await? {
+        if let Ok(node) = key[NODES.len()..].parse() {
+            nodes.insert(node, decode(&key, &value)?);
+        }
+    }
+    Ok(nodes)
+}
+
+/// Asks all log nodes to rotate their rings.
+pub async fn request(metadata: &dyn MetadataClient, rotation: &Rotation) -> Result<(), Refusal> {
+    change(metadata, ROTATION, |_| Some(rotation.clone())).await
+}
+
+/// The part of one log node.
+pub struct Follower {
+    /// The node's number.
+    pub node: u64,
+    /// Its ring, which has been read.
+    pub ring: Arc<KeyRing>,
+    /// The keys that the ring was opened with.
+    pub masters: MasterKeys,
+    /// A client of the log's leader.
+    pub metadata: Arc<dyn MetadataClient>,
+}
+
+impl Follower {
+    /// Keeps the node's record published and follows rotations, until the node stops.
+    pub async fn run(self, store: Arc<LogStore>) {
+        let mut record = None;
+        while let Ok(view) = store.view().await {
+            let members: Vec<u64> = view.members.nodes().keys().copied().collect();
+            if view.leader.is_some() && members.contains(&self.node) {
+                // Only the log can fail here, and its own monitoring reports that.
+                let _ = self.round(&mut record, &members).await;
+            }
+            let has_problem = record.as_ref().is_some_and(|record: &LogKeys| record.problem.is_some());
+            tokio::time::sleep(if has_problem { RETRY_AFTER } else { LOOK_EVERY }).await;
+        }
+    }
+
+    /// `record` outlives a failure to publish it, so that a rotation is not repeated.
+    async fn round(&self, record: &mut Option<LogKeys>, members: &[u64]) -> Result<(), Refusal> {
+        let (metadata, published) = (&*self.metadata, load(&*self.metadata).await?);
+        let wanted = metadata.get(ROTATION).await?.map(|value| decode::<Rotation>(ROTATION, &value)).transpose()?;
+        let (mut rotation, mut problem) = match record.as_ref().or(published.get(&self.node)) {
+            Some(known) => (known.rotation, None),
+            // A new node has a new ring.
+            None => (wanted.as_ref().map(|wanted| wanted.id), None),
+        };
+        if let Some(wanted) = wanted.filter(|wanted| Some(wanted.id) != rotation) {
+            match self.rotate(&wanted.master).await {
+                Ok(()) => rotation = Some(wanted.id),
+                Err(reason) => problem = Some(reason),
+            }
+        }
+        let status = self.ring.status().expect("the ring was read before the log was opened");
+        let own = LogKeys { master: status.master.to_string(), data_key: status.data_key, rotation, problem };
+        if published.get(&self.node) != Some(record.insert(own)) {
+            change(metadata, &format!("{NODES}{}", self.node), |_| record.clone()).await?;
+        }
+        for former in published.keys().filter(|other| !members.contains(other)) {
+            change::<LogKeys>(metadata, &format!("{NODES}{former}"), |_| None).await?;
+        }
+        Ok(())
+    }
+
+    async fn rotate(&self, master: &str) -> Result<(), String> {
+        self.masters.reload().await?;
+        let first = self.masters.first().0.to_string();
+        if first != master {
+            return Err(format!("its first encryption key is {first}, not {master}"));
+        }
+        self.ring.rotate().await.map(drop).map_err(|error| error.to_string())
+    }
+}
