@@ -7,6 +7,7 @@
 
 mod harness;
 
+mod at_rest;
 mod clients;
 mod cluster;
 mod faults;

@@ -68,6 +68,16 @@ impl Inner {
     }
 }
 
+/// Google's number of a version, which is never zero.
+fn generation(e_tag: &str) -> String {
+    u64::from_str_radix(e_tag.trim_matches('"'), 16).expect("our ETags are numbers").to_string()
+}
+
+/// An answer that names the version of an object.
+fn versioned(status: u16, e_tag: String) -> Answer {
+    Answer::new(status).header("x-goog-generation", generation(&e_tag)).header("ETag", e_tag)
+}
+
 /// All objects of all buckets, by `bucket/key`.
 pub struct Contents {
     honesty: Honesty,
@@ -117,6 +127,11 @@ impl Contents {
             _ => found.e_tag == wanted,
         };
         let matches = wanted.is_none_or(|wanted| found.is_some_and(|found| is_current(found, wanted)));
+        let (absent, matches) = match request.headers.get("x-goog-if-generation-match").map(String::as_str) {
+            None => (absent, matches),
+            Some("0") => (found.is_none(), true),
+            Some(wanted) => (true, found.is_some_and(|found| generation(&found.e_tag) == wanted)),
+        };
         match self.honesty {
             Honesty::Honest | Honesty::BareETags | Honesty::Racy | Honesty::RacyMatch => absent && matches,
             Honesty::IgnoresMatch => absent,
@@ -179,21 +194,21 @@ async fn put(contents: &Contents, request: &Request) -> Answer {
         // Long enough for a second racer to arrive on a busy machine.
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         let e_tag = contents.inner.lock().put(&request.path, request.body.clone());
-        return Answer::new(200).header("ETag", e_tag);
+        return versioned(200, e_tag);
     }
     let mut inner = contents.inner.lock();
     if !contents.holds(&inner, request) {
         return refused;
     }
     let e_tag = inner.put(&request.path, request.body.clone());
-    Answer::new(200).header("ETag", e_tag)
+    versioned(200, e_tag)
 }
 
 fn get(contents: &Contents, request: &Request) -> Answer {
     let inner = contents.inner.lock();
     let Some(object) = inner.objects.get(&request.path) else { return Answer::error(404, "NoSuchKey") };
     let described = |status| {
-        let answer = Answer::new(status).header("ETag", object.e_tag.clone());
+        let answer = versioned(status, object.e_tag.clone());
         answer.header("Last-Modified", "Fri, 01 Jan 2027 00:00:00 GMT")
     };
     let total = object.bytes.len();

@@ -2,7 +2,8 @@
 //! LIST that lags behind, and conditions that are not honoured.
 //!
 //! It speaks what `object_store` needs: objects, ranges, conditional PUT, multipart uploads, LIST and bulk deletion, in
-//! path style, without looking at signatures. Used by the tests of several crates.
+//! path style, without looking at signatures. It also has the generations that Google's service compares in place of ETags.
+//! Used by the tests of several crates.
 
 #![allow(dead_code)]
 
