@@ -92,9 +92,11 @@ pub fn clock() -> i64 {
 
 /// Microseconds since 1970 UTC.
 pub fn clock_since_1970() -> u64 {
-    #[expect(clippy::disallowed_methods, reason = "the shell is where the clock comes from")]
-    let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    since_1970.as_micros() as u64
+    // A statement reads this clock several times, and `SystemTime` takes three times the instructions.
+    let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `now` is valid for writes. The call cannot fail for this clock.
+    unsafe { libc::clock_gettime(libc::CLOCK_REALTIME, &raw mut now) };
+    u64::try_from(now.tv_sec).unwrap_or(0) * 1_000_000 + u64::try_from(now.tv_nsec).unwrap_or(0) / 1000
 }
 
 /// Listens, or says which option to change. The returned address has the assigned port in place of 0.
