@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_control::console::advisor::TRIAL_PREFIX;
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
 use alluvium_pageserver::config::WallClock;
 use alluvium_replication::Launcher;
@@ -22,6 +23,7 @@ use crate::admin::sampler;
 use crate::frontend::maintenance::MaintenanceTasks;
 use crate::frontend::slots::SlotTask;
 use crate::frontend::{Columns, Front, FrontArguments};
+use crate::process::memory::Extra;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Less than this leaves no room for the pages that one transaction touches.
@@ -60,12 +62,27 @@ struct SqlHost {
     maintenance: Mutex<HashMap<BranchId, MaintenanceTasks>>,
     subscriptions: Mutex<HashMap<BranchId, Option<Launcher>>>,
     slots: Mutex<HashMap<BranchId, SlotTask>>,
+    /// The memory of the branch on which indexes are verified. With less than `main` has, it would measure other plans.
+    trial: Mutex<Option<(BranchId, Extra)>>,
+}
+
+impl SqlHost {
+    fn memory_bytes(&self, branch: BranchId) -> u64 {
+        let trial = self.trial.lock().as_ref().filter(|(id, _)| *id == branch).map(|(_, extra)| extra.bytes());
+        self.settings.memory_bytes().max(trial.unwrap_or(0))
+    }
 }
 
 impl BranchHost for SqlHost {
     type Server = Hosted;
 
-    fn configure(&self, branch: BranchId) -> Result<ComputeConfig, String> {
+    fn configure(&self, Branch { id, name, .. }: &Branch) -> Result<ComputeConfig, String> {
+        let branch = *id;
+        if name.starts_with(TRIAL_PREFIX) {
+            let mut trial = self.trial.lock();
+            trial.take();
+            *trial = Some((branch, Extra::take(self.settings.process_memory_bytes)));
+        }
         let (own, temporary) = (&self.settings.compute, self.settings.temporary(branch));
         std::fs::create_dir_all(&temporary).map_err(|error| format!("{}: {error}", temporary.display()))?;
         Ok(ComputeConfig {
@@ -75,7 +92,7 @@ impl BranchHost for SqlHost {
             silence_limit: own.silence_limit,
             publishes_metrics: false,
             name: own.name.clone(),
-            ..ComputeConfig::new(branch, usize::try_from(self.settings.memory_bytes() / 4 * 3).unwrap_or(usize::MAX))
+            ..ComputeConfig::new(branch, usize::try_from(self.memory_bytes(branch) / 4 * 3).unwrap_or(usize::MAX))
         })
     }
 
@@ -88,7 +105,7 @@ impl BranchHost for SqlHost {
             secret: secret.clone(),
             own_address: String::new(),
         };
-        let (temporary, hash_bytes) = (self.settings.temporary(branch.id), self.settings.memory_bytes() / 4);
+        let (temporary, hash_bytes) = (self.settings.temporary(branch.id), self.memory_bytes(branch.id) / 4);
         let server = Front::open_server(front, compute.clone(), temporary, hash_bytes, columns, false)?;
         self.subscriptions.lock().insert(branch.id, super::subscriptions::launch(&server)?);
         sampler::start();
@@ -107,6 +124,7 @@ impl BranchHost for SqlHost {
         self.maintenance.lock().remove(&branch);
         self.slots.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
+        self.trial.lock().take_if(|(id, _)| *id == branch);
         let temporary = self.settings.temporary(branch);
         if let Err(error) = std::fs::remove_dir_all(&temporary) {
             tracing::warn!(%error, "cannot remove {}", temporary.display());
@@ -132,6 +150,7 @@ impl Branches {
                 observed: Mutex::default(),
                 maintenance: Mutex::default(),
                 slots: Mutex::default(),
+                trial: Mutex::default(),
                 subscriptions: Mutex::default(),
             },
             BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },

@@ -1,9 +1,13 @@
 //! The memory of this process: the limit of its container, and what is resident.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::cgroup;
 use crate::options::size;
+
+/// The sum of all [`Extra`].
+static EXTRA_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// `--memory` of a process that runs statements.
 pub fn parse(text: &str) -> Result<u64, String> {
@@ -20,8 +24,42 @@ fn parse_or(text: &str, unlimited_bytes: u64) -> Result<u64, String> {
     if text != "auto" {
         return size::parse(text);
     }
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    Ok(container_limit(&groups, Path::new("/sys/fs/cgroup")).map_or(unlimited_bytes, |bytes| bytes / 3 * 2))
+    Ok(own_container_limit().map_or(unlimited_bytes, |bytes| bytes / 3 * 2))
+}
+
+fn own_container_limit() -> Option<u64> {
+    container_limit(&std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default(), Path::new("/sys/fs/cgroup"))
+}
+
+/// Memory beyond `--memory` that the container and the machine can spare. Until it is dropped, it does not count against statements.
+pub struct Extra(u64);
+
+impl Extra {
+    /// Takes as much as there is, up to `memory_bytes`, the value of `--memory`.
+    pub fn take(memory_bytes: u64) -> Self {
+        let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+        let available = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10;
+        let reachable = (available / 2 + resident_bytes().unwrap_or(0)).min(own_container_limit().unwrap_or(u64::MAX));
+        let bytes = spare_bytes(memory_bytes, reachable, EXTRA_BYTES.load(Ordering::Relaxed));
+        EXTRA_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        Self(bytes)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.0
+    }
+}
+
+impl Drop for Extra {
+    fn drop(&mut self) {
+        EXTRA_BYTES.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
+/// The part of `reachable_bytes` that a further compute can have. Each size needs half as much again, as with `auto`.
+fn spare_bytes(memory_bytes: u64, reachable_bytes: u64, taken_bytes: u64) -> u64 {
+    (reachable_bytes / 3 * 2).saturating_sub(memory_bytes).min(memory_bytes).saturating_sub(taken_bytes)
 }
 
 /// The lowest memory limit of this process's control groups.
@@ -33,7 +71,9 @@ fn container_limit(groups: &str, root: &Path) -> Option<u64> {
 
 /// Makes statements fail that would take the process beyond so many bytes.
 pub fn limit_statements(memory_bytes: u64) {
-    alluvium_base::memory::set_limit(memory_bytes, resident_bytes);
+    alluvium_base::memory::set_limit(memory_bytes, || {
+        Some(resident_bytes()?.saturating_sub(EXTRA_BYTES.load(Ordering::Relaxed)))
+    });
 }
 
 /// The resident memory without pages of files, which the system can take back.
@@ -48,6 +88,13 @@ pub fn resident_bytes() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn extra_memory_leaves_the_process_its_own() {
+        let spare = [(150, 0), (120, 0), (210, 0), (9000, 0), (9000, 70), (9000, 100)]
+            .map(|(reachable, taken)| spare_bytes(100, reachable, taken));
+        assert_eq!(spare, [0, 0, 40, 100, 30, 0]);
+    }
 
     #[test]
     fn the_lowest_limit_above_the_process_counts() {

@@ -39,7 +39,7 @@ pub trait BranchHost: Send + Sync + 'static {
     type Server: Send + Sync + 'static;
 
     /// The settings of a compute that is about to start.
-    fn configure(&self, branch: BranchId) -> Result<ComputeConfig, String>;
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String>;
 
     /// Opens the front end of a compute that has started.
     fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Self::Server, String>;
@@ -240,7 +240,7 @@ impl<H: BranchHost> Shared<H> {
         let pages = &self.clients.pages;
         let checked = timeout(START_TIMEOUT, alluvium_compute::check_log(&*branch.log, &**pages, branch.id)).await;
         checked.map_err(|_| unavailable("no page server serves it"))?.map_err(unavailable)?;
-        let config = self.host.configure(branch.id).map_err(unavailable)?;
+        let config = self.host.configure(branch).map_err(unavailable)?;
         // Without a silence limit the log is in this process, and there is no other writer.
         if config.silence_limit.is_some() {
             wait_for_other_writer(branch).await?;

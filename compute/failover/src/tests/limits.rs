@@ -21,8 +21,8 @@ struct Bare;
 impl BranchHost for Bare {
     type Server = ();
 
-    fn configure(&self, branch: BranchId) -> Result<ComputeConfig, String> {
-        Ok(ComputeConfig::new(branch, 8 << 20))
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String> {
+        Ok(ComputeConfig::new(branch.id, 8 << 20))
     }
 
     fn open(&self, _: &Arc<Compute>, _: &Branch) -> Result<(), String> {

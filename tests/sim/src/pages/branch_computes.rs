@@ -58,8 +58,8 @@ struct SimHost {
 impl BranchHost for SimHost {
     type Server = Server;
 
-    fn configure(&self, branch: BranchId) -> Result<ComputeConfig, String> {
-        Ok(ComputeConfig { branch, silence_limit: Some(Duration::from_millis(500)), ..self.config.clone() })
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String> {
+        Ok(ComputeConfig { branch: branch.id, silence_limit: Some(Duration::from_millis(500)), ..self.config.clone() })
     }
 
     fn open(&self, compute: &Arc<Compute>, _: &Branch) -> Result<Server, String> {
