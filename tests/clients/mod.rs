@@ -1,5 +1,6 @@
 //! Drivers and tools, unmodified.
 
+mod access;
 pub(crate) mod console;
 pub(crate) mod drivers;
 pub(crate) mod dump;

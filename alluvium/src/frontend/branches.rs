@@ -101,6 +101,7 @@ impl BranchHost for SqlHost {
         let columns = Columns {
             clients: clients.clone(),
             branch: branch.id,
+            branch_name: branch.name.clone(),
             objects: objects.clone(),
             secret: secret.clone(),
             own_address: String::new(),

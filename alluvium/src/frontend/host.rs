@@ -78,6 +78,7 @@ impl Host for PostgresHost {
         let columns = Columns {
             clients: self.clients.clone(),
             branch,
+            branch_name: branch_name.to_owned(),
             objects: self.objects.clone(),
             secret: self.secret.clone(),
             own_address: self.peer_address.clone(),
@@ -98,9 +99,13 @@ impl Host for PostgresHost {
             tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
         }
         let (stop, stopped) = watch::channel(None);
+        let (access, secret) = (arguments.access.opened()?, self.secret.clone());
         let wire = WireConfig {
             max_connections: arguments.max_connections,
-            tls: arguments.tls.load()?,
+            tls: access.tls.clone(),
+            rules: access.rules.clone(),
+            login_limit: access.login_limit.clone(),
+            secret: Arc::new(move || secret.text()),
             requires_tls: arguments.require_tls,
             proxy_protocol: arguments.proxy_protocol,
             trusted_proxies: arguments.trusted_proxies(),

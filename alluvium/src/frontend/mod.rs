@@ -21,7 +21,7 @@ use alluvium_base::store::Store;
 use alluvium_compute::SpillBound;
 use alluvium_failover::{Clients, FrontEnd, Sessions};
 use alluvium_replication::Launcher;
-use alluvium_session::Server;
+use alluvium_session::{AccessFile, Server};
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
@@ -35,15 +35,15 @@ use self::branches::Branches;
 use self::maintenance::MaintenanceTasks;
 use self::slots::{SlotArguments, SlotTask};
 use crate::admin::observed;
+use crate::options::access::AccessArguments;
 use crate::options::autovacuum::AutovacuumArguments;
-use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;
 
 /// Options of whatever serves Postgres clients.
 #[derive(Args)]
 pub struct FrontArguments {
-    /// Address for PostgreSQL clients. They authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
+    /// Address for PostgreSQL clients. Without --hba-file they authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
     #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
     pub listen: SocketAddr,
 
@@ -52,7 +52,7 @@ pub struct FrontArguments {
     pub max_connections: usize,
 
     #[command(flatten)]
-    tls: TlsArguments,
+    pub access: AccessArguments,
 
     /// Reject connections without TLS.
     #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
@@ -154,6 +154,7 @@ impl FrontArguments {
 #[cfg_attr(not(feature = "columnar"), expect(dead_code))]
 pub struct Columns {
     pub branch: BranchId,
+    pub branch_name: String,
     pub clients: Clients,
     /// Keeps copies of tables, in the branch's part.
     pub objects: Option<ObjectStore>,
@@ -166,7 +167,7 @@ pub struct Columns {
 #[cfg(feature = "columnar")]
 impl Columns {
     fn engine(self, limits: alluvium_columnar::Limits) -> std::io::Result<alluvium_columnar::Columnar> {
-        let Columns { branch, clients, objects, secret, own_address } = self;
+        let Columns { branch, clients, objects, secret, own_address, .. } = self;
         let computes = alluvium_cluster::Computes::new(clients.log, clients.metadata, Default::default());
         let objects = objects.map(|objects| objects.with_sink(computes.finding_sink()));
         let peers = crate::frontend::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
@@ -200,12 +201,15 @@ impl Front {
         columns: Columns,
         is_own: bool,
     ) -> Result<Arc<Server>, String> {
+        let access = arguments.access.opened()?;
         let slots = arguments.slots.open(&*store, &columns.clients, columns.branch);
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
             .with_slots(slots.map_err(|error| format!("cannot open the replication slots: {error}"))?)
             .with_stores(Arc::new(stores::ClusterStores::new(&columns.clients)))
+            .with_access_file(access.rules.clone().map(|rules| rules as Arc<dyn AccessFile>))
+            .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(&columns.branch_name)))
             .with_auto_analyze(arguments.autovacuum.settings()?)
             .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(&columns.clients, columns.branch)))
             .with_free_bytes(crate::process::disk_cache::free_bytes)

@@ -1,15 +1,13 @@
-//! Certificates from files, which are read again on SIGHUP.
+//! Certificates from files, which are read again when they change.
 
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_wire::Tls;
+use alluvium_wire::{ClientAuthority, Tls};
 use clap::Args;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
@@ -17,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 /// The certificate that clients of a process are shown.
 #[derive(Args)]
 pub struct TlsArguments {
-    /// PEM file with the server certificate and its chain. Reloaded on SIGHUP.
+    /// PEM file with the server certificate and its chain. Reloaded when it changes, and on SIGHUP.
     #[arg(long, env = "ALLUVIUM_TLS_CERTIFICATE", requires = "tls_key")]
     tls_certificate: Option<PathBuf>,
 
@@ -34,42 +32,29 @@ pub fn read(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
-/// Calls `renew` at each SIGHUP, until it breaks. What goes wrong is logged.
-pub fn at_hangups(
-    mut renew: impl FnMut() -> ControlFlow<(), Result<(), String>> + Send + 'static,
-) -> Result<(), String> {
-    let mut hangups = signal(SignalKind::hangup()).map_err(|error| format!("cannot listen for SIGHUP: {error}"))?;
-    tokio::spawn(async move {
-        while hangups.recv().await.is_some() {
-            match renew() {
-                ControlFlow::Break(()) => return,
-                ControlFlow::Continue(Ok(())) => tracing::info!("reloaded the TLS certificate"),
-                ControlFlow::Continue(Err(error)) => {
-                    tracing::error!(error, "cannot reload the TLS certificate; keeping the old one")
-                }
-            }
-        }
-    });
-    Ok(())
-}
-
 impl TlsArguments {
-    /// The certificate, if there is one. To be called within a tokio runtime.
-    pub fn load(&self) -> Result<Option<Certificate>, String> {
+    /// The certificate, if there is one. `authority` and `revocations` are the files for client certificates. To be called once,
+    /// within a tokio runtime.
+    pub fn load(
+        &self,
+        authority: Option<PathBuf>,
+        revocations: Option<PathBuf>,
+    ) -> Result<Option<Certificate>, String> {
         let (Some(certificate), Some(key)) = (self.tls_certificate.clone(), self.tls_key.clone()) else {
             return Ok(None);
         };
+        let paths = [&certificate, &key].into_iter().chain(&authority).chain(&revocations).cloned().collect();
         let load = move || {
-            let loaded = Tls::new(&read(&certificate)?, &read(&key)?);
+            let (authority, revocations) = (authority.as_deref().map(read), revocations.as_deref().map(read));
+            let (authority, revocations) = (authority.transpose()?, revocations.transpose()?);
+            let revocations = revocations.as_deref();
+            let clients = authority.as_deref().map(|certificates| ClientAuthority { certificates, revocations });
+            let loaded = Tls::new(&read(&certificate)?, &read(&key)?, clients);
             let files = || format!("{} and {}", certificate.display(), key.display());
             loaded.map(Arc::new).map_err(|error| format!("{}: {error}", files()))
         };
-        let current = watch::Sender::new(load()?);
-        let receiver = current.subscribe();
-        at_hangups(move || match current.is_closed() {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(load().map(|next| drop(current.send_replace(next)))),
-        })?;
+        let (current, receiver) = watch::channel(load()?);
+        super::reload::follow("tls", paths, move || load().map(|next| drop(current.send_replace(next))))?;
         Ok(Some(receiver))
     }
 }

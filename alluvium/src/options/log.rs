@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use alluvium_cluster::check_address;
@@ -10,8 +9,8 @@ use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::Tls;
 use clap::Args;
 
-use crate::options::certificates::{at_hangups, read};
-use crate::options::tokens;
+use crate::options::certificates::read;
+use crate::options::{reload, tokens};
 
 /// Which log cluster, and how one proves to belong to it.
 #[derive(Args, Clone)]
@@ -33,7 +32,7 @@ pub struct SecretOptions {
     cluster_token_file: Option<PathBuf>,
 
     /// PEM file with the CA certificate for mutual TLS between the cluster's processes. All processes need the three
-    /// --cluster-tls files, which are reloaded on SIGHUP. `alluvium ctl certificates` generates files for testing.
+    /// --cluster-tls files, which are reloaded when they change. `alluvium ctl certificates` generates files for testing.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_AUTHORITY", global = true, requires = "cluster_tls_certificate")]
     cluster_tls_authority: Option<PathBuf>,
 
@@ -63,7 +62,7 @@ impl SecretOptions {
         }
     }
 
-    /// Reads the tokens again when they change and the certificates on SIGHUP, for as long as the process runs. To be called within a
+    /// Reads the tokens and the certificates again when they change, for as long as the process runs. To be called within a
     /// tokio runtime.
     pub fn renew(&self, secret: &Secret) -> Result<(), String> {
         if let Some(path) = self.cluster_token_file.clone() {
@@ -74,12 +73,10 @@ impl SecretOptions {
         }
         let Some(tls) = secret.tls().cloned() else { return Ok(()) };
         let options = self.clone();
-        at_hangups(move || {
-            ControlFlow::Continue(match options.certificates() {
-                Ok(Some([authority, certificate, key])) => tls.replace(&authority, &certificate, &key),
-                Ok(None) => Ok(()),
-                Err(error) => Err(error),
-            })
+        let paths = [&self.cluster_tls_authority, &self.cluster_tls_certificate, &self.cluster_tls_key];
+        reload::follow("cluster-tls", paths.into_iter().flatten().cloned().collect(), move || {
+            let Some([authority, certificate, key]) = options.certificates()? else { return Ok(()) };
+            tls.replace(&authority, &certificate, &key)
         })
     }
 

@@ -1,5 +1,6 @@
 //! Options that several subcommands share, and the clients and stores that they open.
 
+pub mod access;
 pub mod archive;
 pub mod autovacuum;
 pub mod backpressure;
@@ -8,6 +9,7 @@ pub mod certificates;
 pub mod encryption;
 pub mod headings;
 pub mod log;
+pub mod reload;
 pub mod remote;
 pub mod size;
 pub mod store;

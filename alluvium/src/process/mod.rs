@@ -1,5 +1,6 @@
 //! The operating system as a process sees it: runtime, signals, memory, local files and the server log.
 
+pub mod audit_log;
 mod cgroup;
 pub mod directory;
 pub mod disk_cache;

@@ -165,6 +165,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let least_bytes = arguments.tiers.min_memory_bytes(arguments.memory)?;
     let masters = arguments.s3.encryption.masters()?;
     let metrics = alluvium_control::metrics::install()?;
+    arguments.front.access.opened()?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;

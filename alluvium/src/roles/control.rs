@@ -107,7 +107,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         checked_address: arguments.check_write_address,
     };
     let (tiers, routes) = tiers.start(api, arguments.read_address);
-    let scheme = match arguments.tls.load()? {
+    let scheme = match arguments.tls.load(None, None)? {
         None => {
             admin::serve(listener, metrics, tiers, access, routes);
             "http"

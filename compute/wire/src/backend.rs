@@ -63,6 +63,19 @@ pub fn authentication_ok(out: &mut Vec<u8>) {
     message(out, b'R', |out| out.put_u32(0));
 }
 
+/// AuthenticationCleartextPassword
+pub fn authentication_cleartext(out: &mut Vec<u8>) {
+    message(out, b'R', |out| out.put_u32(3));
+}
+
+/// AuthenticationMD5Password
+pub fn authentication_md5(out: &mut Vec<u8>, salt: [u8; 4]) {
+    message(out, b'R', |out| {
+        out.put_u32(5);
+        out.put_slice(&salt);
+    });
+}
+
 /// AuthenticationSASL with the one mechanism offered.
 pub fn authentication_sasl(out: &mut Vec<u8>, binds: bool) {
     message(out, b'R', |out| {

@@ -2,7 +2,7 @@
 //!
 //! A branch has the passwords of its time. So a client of a hosted branch authenticates against the port's own branch, before any
 //! compute starts: a password that was changed or a role that was dropped there opens no branch. A relayed client authenticates at
-//! the branch's own instance.
+//! the branch's own instance, over TLS if it has come with TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,12 +12,13 @@ use std::time::Duration;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_session::Server;
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::proxy::proxy_header;
-use crate::startup::{CANCEL_REQUEST, Startup};
+use crate::startup::{CANCEL_REQUEST, SSL_REQUEST, Startup};
+use crate::tls::Tls;
 
 /// The start-up option, which is also a read-only setting.
 pub(crate) const BRANCH_SETTING: &str = "alluvium.branch";
@@ -79,9 +80,14 @@ pub(crate) fn take_option(startup: &mut Startup) -> Option<String> {
     options.map(|(_, value)| value).reduce(|_, later| later)
 }
 
+/// A connection with or without TLS.
+trait Upstream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Upstream for S {}
+
 /// A connection that is passed on to another compute.
 pub(crate) struct Relay {
-    upstream: TcpStream,
+    upstream: Box<dyn Upstream>,
     _address: Arc<str>,
 }
 
@@ -91,6 +97,7 @@ impl Relay {
         address: Arc<str>,
         (client, branch): (SocketAddr, &str),
         startup: &Startup,
+        tls: Option<Arc<Tls>>,
     ) -> Result<Relay, SqlError> {
         let mut body = [3, startup.minor_version].map(u16::to_be_bytes).concat();
         let fixed = [("user", startup.user.as_str()), ("database", startup.database.as_str())];
@@ -101,7 +108,20 @@ impl Relay {
             body.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
         }
         body.push(0);
-        match send(&address, (client, branch), &body).await {
+        let connect = async {
+            let Some(tls) = &tls else {
+                return Ok(Box::new(send(&address, (client, branch), &body).await?) as Box<dyn Upstream>);
+            };
+            let mut socket = send(&address, (client, branch), &SSL_REQUEST.to_be_bytes()).await?;
+            if socket.read_u8().await? != b'S' {
+                return Err(std::io::Error::other("it does not offer TLS"));
+            }
+            let mut upstream = tls.connect(socket).await?;
+            upstream.write_all(&packet(&body)).await?;
+            upstream.flush().await?;
+            Ok(Box::new(upstream))
+        };
+        match connect.await {
             Ok(upstream) => Ok(Relay { upstream, _address: address }),
             Err(error) => {
                 let message = format!("the compute of branch {branch:?} does not answer: {error}");
@@ -112,7 +132,7 @@ impl Relay {
 
     /// Copies in both directions until the connection ends. `input` has been read from the client already.
     pub(crate) async fn run(mut self, mut client: impl AsyncRead + AsyncWrite + Unpin, input: &[u8]) {
-        if self.upstream.write_all(input).await.is_ok() {
+        if self.upstream.write_all(input).await.is_ok() && self.upstream.flush().await.is_ok() {
             // Either side reports its own errors.
             let _ = tokio::io::copy_bidirectional(&mut client, &mut self.upstream).await;
         }
@@ -136,6 +156,10 @@ async fn send(address: &str, (client, branch): (SocketAddr, &str), body: &[u8]) 
     let header = proxy_header(client, branch, false);
     let mut upstream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     upstream.set_nodelay(true)?;
-    upstream.write_all(&[&header[..], &(body.len() as u32 + 4).to_be_bytes(), body].concat()).await?;
+    upstream.write_all(&[header, packet(body)].concat()).await?;
     Ok(upstream)
+}
+
+fn packet(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32 + 4).to_be_bytes(), body].concat()
 }

@@ -1,7 +1,7 @@
 //! The PostgreSQL wire protocol: listener, start-up, connections.
 //!
 //! ```text
-//! accept → startup (limits, SCRAM or trust) → Server::connect → Connection::run
+//! accept → startup → access (rules, authentication) → Server::connect → Connection::run
 //! ```
 //!
 //! The protocol is version 3.0. Frames are decoded by our own `frontend` module (why: see there).
@@ -18,10 +18,13 @@
 //!   or written rows keeps its priority, because others may wait for it.
 //! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
 //!   against `main` before any compute starts (`compute/wire/src/branches.rs`).
+//! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
+//!   hears of it (`compute/wire/src/access/mod.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod access;
 mod backend;
 mod branches;
 mod client_gone;
@@ -49,8 +52,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_session::{ConnectionRequest, Server, Severity};
+use alluvium_session::{AuditEvent, ConnectionRequest, Server, Severity};
 use alluvium_types::text::encoding::Encoding;
 use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};
@@ -63,7 +67,7 @@ pub use proxy::proxy_header;
 use rand::Rng;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
-pub use tls::Tls;
+pub use tls::{ClientAuthority, Tls};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
@@ -71,7 +75,7 @@ use tokio::time::Instant;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::TrustedProxy;
 
-/// The policy for connections without a password.
+/// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
     /// Every role from a loopback address, whatever it says; others by SCRAM-SHA-256.
@@ -88,6 +92,12 @@ pub struct WireConfig {
     /// Of these, kept free for superusers.
     pub reserved_connections: usize,
     pub authentication: Authentication,
+    /// The access rules, which replace `authentication`.
+    pub rules: Option<Arc<RulesFile>>,
+    /// The limit on failed logins.
+    pub login_limit: Option<Arc<LoginLimit>>,
+    /// Gives a secret that all computes share, from which unknown roles get their salts. If it is empty, each process has its own.
+    pub secret: Arc<dyn Fn() -> Arc<str> + Send + Sync>,
     /// The TLS configuration; replaced when there is a new certificate. Without it encryption is declined.
     pub tls: Option<watch::Receiver<Arc<Tls>>>,
     /// Refuse clients that do not ask for encryption.
@@ -108,6 +118,9 @@ impl Default for WireConfig {
             max_connections: 500,
             reserved_connections: 3,
             authentication: Authentication::ScramSha256,
+            rules: None,
+            login_limit: None,
+            secret: Arc::new(|| Arc::from("")),
             tls: None,
             requires_tls: false,
             proxy_protocol: false,
@@ -281,7 +294,7 @@ impl Front {
         let reached = stream.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
         let mut stream = Stream::Plain(ClientStream::new(stream));
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
-        let mut attempt = Attempt { client: peer, names: None };
+        let mut attempt = Attempt { client: peer, names: None, branch: None };
         let opening = self.opening.take();
         let opened = tokio::select! {
             opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, &mut attempt, reached)) => {
@@ -304,7 +317,7 @@ impl Front {
             }
             Ok(Ok(None)) => return,
             Ok(Err(OpeningError::Tell(error))) => {
-                attempt.refused(&error);
+                attempt.refused(&self.server, &error);
                 return tell_fatal(&mut stream, &error).await;
             }
             Ok(Err(OpeningError::Io(error))) => return tracing::debug!(%peer, %error, "connection lost"),
@@ -361,18 +374,18 @@ impl Front {
             Opening::Closed | Opening::Encryption => return Ok(None),
         };
         origin.check_branch(&self.config.branch)?;
-        let branch = branches::take_option(&mut startup).unwrap_or_else(|| self.config.branch.clone());
+        attempt.branch = branches::take_option(&mut startup);
+        let branch = attempt.branch.clone().unwrap_or_else(|| self.config.branch.clone());
+        let demand = self.demand(stream, &origin, &startup)?;
         let ordinary_limit = self.config.max_connections - self.config.reserved_connections;
         let others = self.other_branches(&branch)?;
         if let Some(others) = others
             && let Some(address) = others.instance(&branch).await?
         {
-            if stream.is_encrypted() {
-                let error = SqlError::unsupported("relaying a TLS connection to a branch's own instance");
-                return Err(error.with_hint("Connect to the address of that instance.").into());
-            }
             let slot = Slot::take(&self.relays, ordinary_limit)?;
-            return Ok(Some(Admitted::Relay(Relay::open(address, (origin.client, &branch), &startup).await?, slot)));
+            let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
+            let relay = Relay::open(address, (origin.client, &branch), &startup, tls).await?;
+            return Ok(Some(Admitted::Relay(relay, slot)));
         }
         if startup.minor_version > 0 || !startup.unknown_options.is_empty() {
             let mut out = Vec::new();
@@ -380,13 +393,14 @@ impl Front {
             stream.write_all(&out).await?;
             stream.flush().await?;
         }
-        let trusted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
-        if !trusted {
-            let verifier = self.server.verifier(&startup.user)?;
-            let binding = stream.binding().map(<[u8]>::to_vec);
-            startup::authenticate_scram(stream, input, &startup.user, verifier.as_deref(), binding.as_deref()).await?;
-        }
+        self.authenticate(stream, input, &startup.user, &demand).await?;
         let Startup { user, database, settings, is_replication, .. } = startup;
+        let is_checked_in_both = others.is_some() && !demand.is_unrestricted;
+        // A password shows this too, but `trust` and a certificate do not.
+        if is_checked_in_both && !self.server.may_log_in(&user)? {
+            let message = format!("role \"{user}\" is not permitted to log in");
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
+        }
         let is_superuser = self.server.is_superuser(&user)?;
         // The reserved connections are for superusers of the port's own branch.
         let limit = if is_superuser && others.is_none() { self.config.max_connections } else { ordinary_limit };
@@ -397,7 +411,7 @@ impl Front {
         };
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
         // The role may have been demoted since, or be a new one with the name of a dropped superuser.
-        if hosted.is_some() && !trusted && target.reaches_superuser(&user)? && !self.server.reaches_superuser(&user)? {
+        if is_checked_in_both && target.reaches_superuser(&user)? && !self.server.reaches_superuser(&user)? {
             let own = &self.config.branch;
             let message = format!("role \"{user}\" can act as a superuser in branch {branch:?}, but not in {own:?}");
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
@@ -412,6 +426,13 @@ impl Front {
             tokio::task::block_in_place(|| session.begin_replication())?;
         }
         hosted.as_deref().map(Hosted::check_open).transpose()?;
+        if target.audit_log().is_some() {
+            let tls = session.context().activity.encryption.as_ref();
+            let certificate = tls.and_then(|tls| tls.certificate.as_ref()).map(|found| found.subject.as_str());
+            let (method, tls, replication) = (demand.method(), tls.is_some(), is_replication);
+            let login = AuditEvent::Login { method, tls, replication, certificate };
+            tokio::task::block_in_place(|| session.context().audit(login))?;
+        }
         for (name, value) in [
             (BRANCH_SETTING, branch.as_str()),
             ("max_connections", &self.config.max_connections.to_string()),

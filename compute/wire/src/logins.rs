@@ -1,8 +1,9 @@
-//! Failed logins in the server log, and metrics of logins and errors.
+//! Failed logins in the server log and the audit log, and metrics of logins and errors.
 
 use std::net::SocketAddr;
 
 use alluvium_base::error::SqlError;
+use alluvium_session::{AuditEvent, AuditRecord, Server};
 
 /// Names come from a client that has not authenticated. Real ones are not longer.
 const MAX_NAME_BYTES: usize = 63;
@@ -14,11 +15,13 @@ pub(crate) struct Attempt {
     pub(crate) client: SocketAddr,
     /// Role and database of the start-up packet.
     pub(crate) names: Option<(String, String)>,
+    /// The branch that the packet asks for.
+    pub(crate) branch: Option<String>,
 }
 
 impl Attempt {
     /// Logs and counts a refusal. The texts are fields, which the log quotes, so a client cannot forge a line.
-    pub(crate) fn refused(&self, error: &SqlError) {
+    pub(crate) fn refused(&self, server: &Server, error: &SqlError) {
         metrics::counter!("alluvium_logins_total", "outcome" => "refused").increment(1);
         let (user, database) = self
             .names
@@ -34,6 +37,16 @@ impl Attempt {
             reason = clipped(error.message(), MAX_MESSAGE_BYTES),
             "login failed"
         );
+        if let Some((log, (user, database))) = server.audit_log().zip(user.zip(database)) {
+            let event = AuditEvent::LoginRefused {
+                sqlstate: error.code(),
+                reason: clipped(error.message(), MAX_MESSAGE_BYTES),
+                requested_branch: self.branch.as_deref().map(|branch| clipped(branch, MAX_NAME_BYTES)),
+            };
+            let record = AuditRecord { event, session: None, user, database, client: &self.client.to_string() };
+            // The log reports its own failure, and the login is refused anyway.
+            let _ = tokio::task::block_in_place(|| log.write(&record));
+        }
     }
 }
 

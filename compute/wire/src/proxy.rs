@@ -32,6 +32,8 @@ pub struct Origin {
     branch: Option<String>,
     /// Both the peer and the client that its header names are on loopback, and the header does not ask for a password.
     pub is_local: bool,
+    /// The address is the client's own, and a rule with the method `trust` may go by it.
+    pub may_be_trusted: bool,
 }
 
 /// The treatment of one peer.
@@ -81,7 +83,8 @@ pub async fn origin<S: AsyncRead + Unpin>(
             Err(ParseError::Incomplete(_) | ParseError::Partial(_, ..=MAX_REST_BYTES)) => {}
             Ok(_) | Err(ParseError::Partial(..)) => return Err(violation("the PROXY header is too long")),
             Err(ParseError::Prefix) if !is_required => {
-                return Ok(Some(Origin { client: peer, branch: None, is_local: peer.ip().is_loopback() }));
+                let is_local = peer.ip().is_loopback();
+                return Ok(Some(Origin { client: peer, branch: None, is_local, may_be_trusted: true }));
             }
             Err(_) => return Err(unknown()),
         }
@@ -113,12 +116,12 @@ pub async fn origin<S: AsyncRead + Unpin>(
     if !is_trusted && (is_required || branch.is_none()) {
         return Err(violation("this server accepts client addresses only from its --trusted-proxies"));
     }
+    let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+    let may_be_trusted =
+        !needs_password && if is_loopback(client) { is_loopback(peer) } else { is_trusted && client != peer };
     let client = if is_trusted { client } else { peer };
-    Ok(Some(Origin {
-        client,
-        branch,
-        is_local: peer.ip().is_loopback() && client.ip().is_loopback() && !needs_password,
-    }))
+    let is_local = peer.ip().is_loopback() && client.ip().is_loopback() && !needs_password;
+    Ok(Some(Origin { client, branch, is_local, may_be_trusted }))
 }
 
 #[cfg(test)]
@@ -154,6 +157,7 @@ mod tests {
             let policy = Policy { is_trusted, is_required: false };
             let found = origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
             assert_eq!((found.client, found.is_local), expected, "{peer} {is_trusted} {named} {may_be_local}");
+            assert_eq!(found.may_be_trusted, peer == near && is_trusted, "{peer} {is_trusted} {named}");
             assert!(found.check_branch("main").is_ok() && found.check_branch("other").is_err());
         }
     }

@@ -112,7 +112,7 @@ impl Exchange {
 }
 
 /// Compares in a time that does not tell where the first difference is.
-fn same(one: &[u8], other: &[u8]) -> bool {
+pub fn same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |sum, (a, b)| sum | (a ^ b)) == 0
 }
 

@@ -1,19 +1,13 @@
-//! Connection start-up: negotiation, start-up packet, authentication.
-
-use std::sync::OnceLock;
+//! Connection start-up: negotiation, and the start-up packet.
 
 use alluvium_base::error::{SqlError, SqlState};
-use base64::Engine;
 use bytes::{Buf, BytesMut};
-use rand::Rng;
-use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::frontend::{Fields, Malformed};
-use super::scram::{self, Exchange, Verifier};
-use super::{backend, limits};
+use super::limits;
 
-const SSL_REQUEST: u32 = 80_877_103;
+pub const SSL_REQUEST: u32 = 80_877_103;
 const GSSENC_REQUEST: u32 = 80_877_104;
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 
@@ -72,7 +66,7 @@ impl From<SqlError> for OpeningError {
     }
 }
 
-fn violation(message: impl Into<String>) -> SqlError {
+pub fn violation(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, message)
 }
 
@@ -205,92 +199,4 @@ fn parse_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
         settings.push((name.replace('-', "_"), value.to_owned()));
     }
     Ok(settings)
-}
-
-/// SCRAM-SHA-256 against a stored verifier. A role that is unknown or has no password goes through the
-/// same exchange with a made-up verifier, so that the answer tells nothing about which roles exist.
-pub async fn authenticate_scram<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
-    input: &mut BytesMut,
-    user: &str,
-    verifier: Option<&str>,
-    binding: Option<&[u8]>,
-) -> Result<(), OpeningError> {
-    let failed =
-        || SqlError::new(SqlState::INVALID_PASSWORD, format!("password authentication failed for user \"{user}\""));
-    let verifier = verifier.and_then(Verifier::parse).unwrap_or_else(|| mock_verifier(user));
-    let mut out = Vec::new();
-    backend::authentication_sasl(&mut out, binding.is_some());
-    stream.write_all(&out).await?;
-    stream.flush().await?;
-
-    let first = read_password_message(stream, input).await?;
-    let mut fields = Fields { rest: &first };
-    let malformed = |error: Malformed| violation(format!("malformed SCRAM message: {error}"));
-    let mechanism = fields.text().map_err(malformed)?;
-    let binds = mechanism == "SCRAM-SHA-256-PLUS" && binding.is_some();
-    if !binds && mechanism != "SCRAM-SHA-256" {
-        return Err(violation("client selected an invalid SASL authentication mechanism").into());
-    }
-    let length = fields.u32().map_err(malformed)? as usize;
-    if length != fields.rest.len() {
-        return Err(violation("malformed SCRAM message").into());
-    }
-    let malformed = |scram::Malformed(reason)| violation(format!("malformed SCRAM message: {reason}"));
-    let exchange = Exchange::begin(fields.rest, verifier, &nonce(), binding, binds).map_err(malformed)?;
-    out.clear();
-    backend::authentication_sasl_continue(&mut out, &exchange.server_first);
-    stream.write_all(&out).await?;
-    stream.flush().await?;
-
-    let last = read_password_message(stream, input).await?;
-    // A mock verifier fits no password: its stored key is random.
-    let server_final = exchange.finish(&last).map_err(malformed)?.ok_or_else(failed)?;
-    out.clear();
-    backend::authentication_sasl_final(&mut out, &server_final);
-    stream.write_all(&out).await?;
-    stream.flush().await?;
-    Ok(())
-}
-
-async fn read_password_message<S: AsyncRead + Unpin>(
-    stream: &mut S,
-    input: &mut BytesMut,
-) -> Result<BytesMut, OpeningError> {
-    let closed = || std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
-    if !fill(stream, input, 5).await? {
-        return Err(closed().into());
-    }
-    let length = u32::from_be_bytes([input[1], input[2], input[3], input[4]]) as usize;
-    if input[0] != b'p' {
-        return Err(violation(format!("expected SASL response, got message type {}", input[0])).into());
-    }
-    if !(4..=limits::AUTHENTICATION_MESSAGE_BYTES).contains(&length) {
-        return Err(violation("invalid message length").into());
-    }
-    if !fill(stream, input, length + 1).await? {
-        return Err(closed().into());
-    }
-    let mut frame = input.split_to(length + 1);
-    frame.advance(5);
-    Ok(frame)
-}
-
-/// The server's part of a nonce: 18 random bytes.
-fn nonce() -> String {
-    #[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]
-    let random: [u8; 18] = rand::rng().random();
-    base64::engine::general_purpose::STANDARD.encode(random)
-}
-
-/// A verifier that no password fits. Its salt is the same each time a name is tried, as a real one's is.
-fn mock_verifier(user: &str) -> Verifier {
-    static SEED: OnceLock<[u8; 32]> = OnceLock::new();
-    #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
-    let seed = SEED.get_or_init(|| rand::rng().random());
-    let derive =
-        |purpose: &str| Sha256::new().chain_update(seed).chain_update(purpose).chain_update(user).finalize().to_vec();
-    let mut salt = derive("salt");
-    salt.truncate(16);
-    Verifier { salt, iterations: 4096, stored_key: derive("stored key"), server_key: derive("server key") }
 }

@@ -5,25 +5,62 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustls::ProtocolVersion;
+use alluvium_types::functions::system::access::Encryption;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{ClientConfig, DigitallySignedStruct, ProtocolVersion, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::TlsAcceptor;
+use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::client_gone::ClientStream;
 
 /// A certificate with its key.
 pub struct Tls {
     acceptor: TlsAcceptor,
+    /// Connects to servers that have the same certificate.
+    connector: TlsConnector,
     /// Hash of the certificate, where the standard says which one.
     binding: Option<Vec<u8>>,
+    verifies_clients: bool,
+}
+
+/// The authorities whose client certificates are valid, as PEM.
+#[derive(Clone, Copy)]
+pub struct ClientAuthority<'a> {
+    /// Their own certificates.
+    pub certificates: &'a [u8],
+    /// Their revocation lists. If given, every issuer in a client's chain needs one.
+    pub revocations: Option<&'a [u8]>,
+}
+
+impl ClientAuthority<'_> {
+    /// A client may show no certificate, but one that it shows must be valid.
+    fn verifier(self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error>> {
+        let mut roots = RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(self.certificates) {
+            roots.add(certificate?)?;
+        }
+        let lists = CertificateRevocationListDer::pem_slice_iter(self.revocations.unwrap_or_default());
+        let lists = lists.collect::<Result<Vec<_>, _>>()?;
+        if self.revocations.is_some() && lists.is_empty() {
+            return Err("there is no revocation list in the CRL file".into());
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+        Ok(builder.with_crls(lists).allow_unauthenticated().build()?)
+    }
 }
 
 impl Tls {
-    /// Of a chain of certificates, the server's first, and its private key, both as PEM. Says what is wrong with them.
-    pub fn new(certificates: &[u8], key: &[u8]) -> Result<Tls, String> {
+    /// Of a chain of certificates, the server's first, and its private key, both as PEM. Says what is wrong with them. Clients are
+    /// asked for a certificate only if there is an authority for them.
+    pub fn new(certificates: &[u8], key: &[u8], clients: Option<ClientAuthority<'_>>) -> Result<Tls, String> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
         let chain = chain.map_err(|_| "the certificate is damaged or not in PEM format")?;
         let first = chain.first().ok_or("there is no certificate in the TLS certificate file")?;
@@ -31,17 +68,76 @@ impl Tls {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
             format!("the private key cannot be read (keys with a passphrase are not supported): {error}")
         })?;
+        let verifier = clients.map_or_else(|| Ok(WebPkiClientVerifier::no_client_auth()), ClientAuthority::verifier);
+        let verifier = verifier.map_err(|error| format!("the CA of client certificates cannot be used: {error}"))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let pinned = Arc::new(Pinned(first.clone(), provider.signature_verification_algorithms));
+        let cannot = |error| format!("the certificate and the key cannot be used: {error}");
+        let client = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
+        let client = client.map_err(cannot)?.dangerous().with_custom_certificate_verifier(pinned).with_no_client_auth();
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-            .map_err(|error| format!("the certificate and the key cannot be used: {error}"))?;
-        Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), binding })
+            .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))
+            .map_err(cannot)?;
+        let (acceptor, connector) = (Arc::new(config).into(), Arc::new(client).into());
+        Ok(Tls { acceptor, connector, binding, verifies_clients: clients.is_some() })
+    }
+
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.verifies_clients
+    }
+
+    /// Encrypts a connection to another compute, which must have this certificate. Only then does a relayed client's channel
+    /// binding hold there.
+    pub(crate) async fn connect(&self, socket: TcpStream) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
+        self.connector.connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
     /// Encrypts a connection that does not begin with Postgres' own question for it.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<TlsStream<S>> {
         self.acceptor.accept(stream).await
+    }
+}
+
+/// Accepts one certificate.
+#[derive(Debug)]
+struct Pinned(CertificateDer<'static>, WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match shown.as_ref() == self.0.as_ref() {
+            true => Ok(ServerCertVerified::assertion()),
+            false => Err(rustls::Error::General("it has another --tls-certificate than this compute".to_owned())),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signed, &self.1)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signed, &self.1)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.1.supported_schemes()
     }
 }
 
@@ -76,13 +172,16 @@ impl Stream {
         matches!(self, Stream::Encrypted(..))
     }
 
-    /// Version of the protocol and cipher, as OpenSSL calls them.
-    pub(super) fn encryption(&self) -> Option<(String, String)> {
+    /// The TLS session, with the names that OpenSSL has for its version and cipher.
+    pub(super) fn encryption(&self) -> Option<Encryption> {
         let Stream::Encrypted(encrypted, _) = self else { return None };
         let session = encrypted.get_ref().1;
         let version = if session.protocol_version()? == ProtocolVersion::TLSv1_3 { "TLSv1.3" } else { "TLSv1.2" };
         let cipher = format!("{:?}", session.negotiated_cipher_suite()?.suite());
-        Some((version.to_owned(), cipher.replace("TLS13_", "TLS_")))
+        let bits = if cipher.contains("AES_128") { 128 } else { 256 };
+        let certificate =
+            session.peer_certificates().and_then(|chain| super::access::certificate::names(chain.first()?));
+        Some(Encryption { version, cipher: cipher.replace("TLS13_", "TLS_"), bits, certificate })
     }
 
     /// The connection itself.

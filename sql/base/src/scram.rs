@@ -35,7 +35,7 @@ pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Contents of the first DER element, and what comes after it.
-fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
+pub fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (first, rest) = (*der.get(1)?, der.get(2..)?);
     let (length, rest) = match first {
         0..0x80 => (usize::from(first), rest),
@@ -109,6 +109,12 @@ pub fn is_verifier(text: &str) -> bool {
     head.split_once(':')
         .is_some_and(|(count, salt)| count.parse::<u32>().is_ok_and(|count| count > 0) && !salt.is_empty())
         && keys.split_once(':').is_some_and(|(stored, server)| well_formed(stored, 44) && well_formed(server, 44))
+}
+
+/// Whether a stored password is an MD5 hash: `md5`, and the 32 hexadecimal digits of the password followed by the role's name.
+pub fn is_md5_hash(text: &str) -> bool {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    text.strip_prefix("md5").is_some_and(|hash| hash.len() == 32 && hash.bytes().all(is_digit))
 }
 
 /// Base64 with padding (RFC 4648).

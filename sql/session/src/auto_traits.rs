@@ -38,6 +38,8 @@ const _: fn(&Server) = check_fields!(
     exported_snapshots,
     copies,
     stores,
+    access_file,
+    audit_log,
     jobs,
     subscription_host,
     subscription_monitors,

@@ -79,6 +79,7 @@ pub struct SessionContext {
     /// Session state read by the statement that is being planned.
     planning: Mutex<Option<PlanningReads>>,
     pub(super) advisory: Mutex<AdvisoryLocks>,
+    pub(super) audited: super::security::audit::Audited,
     /// Channel actions to apply when the transaction commits.
     pub(super) announcements: Mutex<Announcements>,
     pub(super) inbox: Arc<Inbox>,
@@ -205,6 +206,7 @@ impl SessionContext {
             notices: Mutex::default(),
             discards_notices: AtomicBool::new(false),
             advisory: Mutex::default(),
+            audited: Default::default(),
         }
     }
 
@@ -288,6 +290,7 @@ impl SessionContext {
     /// `commit` is the LSN of the commit, which is 0 if it wrote nothing; `None` after a rollback. Returns its changes of the catalog.
     pub(super) fn end_transaction(&self, commit: Option<alluvium_storage::Lsn>) -> CatalogChanges {
         let committed = commit.is_some();
+        self.audit_end(0, committed);
         self.end_exports();
         self.close_large_objects();
         let number = std::mem::take(&mut *self.state.lock()).transaction_number;

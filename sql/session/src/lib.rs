@@ -104,7 +104,8 @@ pub use replication::imports::ImportStatus;
 pub use replication::send::{ReplicationReply, Sender};
 pub use replication::subscriptions::progress::OriginProgress;
 pub use replication::subscriptions::{Publisher, RelationName, SubscriptionHost};
-pub use security::connect::ConnectionRequest;
+pub use security::audit::{AuditEvent, AuditLog, AuditRecord};
+pub use security::connect::{AccessFile, ConnectionRequest};
 pub use statements::portal::{Fetched, RowSink, SchedulingClass};
 pub use statements::prepared::{Described, Prepared};
 pub use statements::simple::Columns;
@@ -148,6 +149,8 @@ pub struct Server {
     history: Option<Arc<dyn History>>,
     slots: Option<Arc<alluvium_decoding::slots::Slots>>,
     stores: Option<Arc<dyn NamedStores>>,
+    access_file: Option<Arc<dyn AccessFile>>,
+    audit_log: Option<Arc<dyn AuditLog>>,
     /// Settings of every session, below those of ALTER SYSTEM, of its database and of its role.
     defaults: Vec<(String, String)>,
     auto_analyze: AutoAnalyzeSettings,
@@ -182,6 +185,8 @@ impl Server {
             history: None,
             slots: None,
             stores: None,
+            access_file: None,
+            audit_log: None,
             defaults: Vec::new(),
             auto_analyze: AutoAnalyzeSettings::default(),
             step_sessions: Default::default(),

@@ -586,6 +586,10 @@ impl SystemInformation for SessionContext {
         self.ledger_rows(table)
     }
 
+    fn access_rules(&self) -> Result<Vec<alluvium_types::functions::system::access::RuleEntry>> {
+        self.server.access_file.as_ref().map_or(Ok(Vec::new()), |file| file.entries())
+    }
+
     fn listening_channels(&self) -> Vec<String> {
         self.listening()
     }

@@ -52,6 +52,26 @@ pub fn without_literals(text: &str) -> String {
     shown
 }
 
+/// The whole text with `'…'` in place of each string, so without passwords, connection strings and the bodies of routines. It ends
+/// with `…` at a lexical error.
+pub fn without_strings(text: &str) -> String {
+    let (tokens, error) = tokenize(text);
+    let (mut shown, mut copied) = (String::new(), 0);
+    for token in tokens.iter().take_while(|token| token.kind != Tk::Error) {
+        if token.kind == Tk::String {
+            shown.push_str(&text[copied..token.start as usize]);
+            shown.push_str("'…'");
+        } else {
+            shown.push_str(&text[copied..token.end as usize]);
+        }
+        copied = token.end as usize;
+    }
+    if error.is_some() {
+        shown.push('…');
+    }
+    shown
+}
+
 /// The text as it is, or [`without_literals`] if it contains the word "password", or both "subscription" and "connection". They count
 /// anywhere, because they may be inside the body of a DO block.
 pub fn without_passwords(text: &str) -> Cow<'_, str> {

@@ -120,6 +120,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
     let metrics = alluvium_control::metrics::install()?;
+    arguments.front.access.opened()?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let access = match &arguments.tokens {

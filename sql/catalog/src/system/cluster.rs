@@ -95,6 +95,10 @@ system_views! { "pg_catalog"
     12110 pg_file_settings = pg_file_settings {
         sourcefile: TEXT, sourceline: INT4, seqno: INT4, name: TEXT, setting: TEXT, applied: BOOL, error: TEXT
     }
+    12114 pg_hba_file_rules = pg_hba_file_rules {
+        line_number: INT4, type: TEXT, database: TEXT_ARRAY, user_name: TEXT_ARRAY, address: TEXT, netmask: TEXT,
+        auth_method: TEXT, options: TEXT_ARRAY, error: TEXT
+    }
     12077 pg_cursors = pg_cursors {
         name: TEXT, statement: TEXT, is_holdable: BOOL, is_binary: BOOL, is_scrollable: BOOL,
         creation_time: TIMESTAMPTZ
@@ -259,6 +263,16 @@ fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
+fn pg_hba_file_rules(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for rule in context.information().access_rules()? {
+        row!(rows,
+            line_number: rule.line_number, type: rule.kind, database: text_array_or_null(&rule.databases),
+            user_name: text_array_or_null(&rule.roles), address: rule.address, netmask: rule.netmask,
+            auth_method: rule.method, options: text_array_or_null(&rule.options), error: rule.error);
+    }
+    Ok(())
+}
+
 /// Whether the current role may see the details of a role's sessions.
 fn sees_sessions_of(context: &SystemContext<'_>, role: u32) -> bool {
     let reader = context.information().current_role();
@@ -328,9 +342,16 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for session in
         context.information().activity().into_iter().filter(|session| sees_sessions_of(context, session.role))
     {
-        let is_encrypted = session.encryption.is_some();
-        let (version, cipher) = session.encryption.unzip();
-        row!(rows, pid: session.pid, ssl: is_encrypted, version: version, cipher: cipher);
+        let Some(tls) = session.encryption else {
+            row!(rows, pid: session.pid, ssl: false);
+            continue;
+        };
+        let client = tls.certificate.as_ref();
+        let serial = client.map(|client| client.serial_number()).transpose()?.map(Datum::Numeric);
+        row!(rows,
+            pid: session.pid, ssl: true, version: tls.version, cipher: tls.cipher, bits: tls.bits,
+            client_dn: client.map(|client| &client.subject), client_serial: serial,
+            issuer_dn: client.map(|client| &client.issuer));
     }
     Ok(())
 }

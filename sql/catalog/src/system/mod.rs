@@ -79,6 +79,7 @@ impl SystemView {
                 | "pg_statistic"
                 | "pg_statistic_ext_data"
                 | "pg_file_settings"
+                | "pg_hba_file_rules"
                 | "pg_user_mapping"
                 | "pg_largeobject"
                 | "pg_replication_origin_status"

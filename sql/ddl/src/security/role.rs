@@ -145,13 +145,11 @@ fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
     if scram::is_verifier(text) {
         return Ok(Some(text.to_owned()));
     }
-    // Taken as plain text, the hash itself would become the password.
-    if text
-        .strip_prefix("md5")
-        .is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
-    {
-        return Err(SqlError::unsupported("an MD5-encrypted password")
-            .with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
+    if scram::is_md5_hash(text) {
+        let message =
+            "MD5 password hashes are deprecated, and work only under access rules with the method md5 or password";
+        work.warning_of(SqlState::WARNING_DEPRECATED_FEATURE, message.to_owned());
+        return Ok(Some(text.to_owned()));
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
@@ -160,7 +158,7 @@ fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
 
 /// ALTER ROLE … RENAME TO.
 pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Result<()> {
-    let role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
+    let mut role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
     refuse_predefined(&role, "Cannot rename")?;
     if role.superuser {
         work.current_role()?.require_superuser("must be superuser to rename superusers")?;
@@ -176,6 +174,10 @@ pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Res
     work.lock_name(0, &format!("role {to}"))?;
     if work.catalog.role_by_name(to).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
+    }
+    // The name is the salt of such a hash.
+    if role.password.take_if(|stored| scram::is_md5_hash(stored)).is_some() {
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename");
     }
     work.put(Object::Role(Role { name: to.to_owned(), ..role }))
 }

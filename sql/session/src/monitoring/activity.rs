@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_catalog::{Database, Role};
+use alluvium_types::functions::system::access::Encryption;
 use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -53,8 +54,8 @@ pub struct SessionActivity {
     pub client: String,
     /// `address:port` of the server that the client has reached.
     pub server: String,
-    /// Version of the protocol and cipher that encrypt the connection.
-    pub encryption: Option<(String, String)>,
+    /// The TLS session, if the connection has one.
+    pub encryption: Option<Encryption>,
     /// When it connected, microseconds since 2000-01-01 UTC.
     pub started_us: i64,
     /// Raised to cancel or terminate.

@@ -50,6 +50,7 @@ pub(super) struct Savepoint {
     announcements_mark: crate::notifications::Mark,
     pub cursors_mark: u64,
     descriptors_mark: u64,
+    audit_mark: u64,
 }
 
 /// The rows of a statement that has been started.
@@ -237,6 +238,7 @@ impl Runner {
             announcements_mark,
             cursors_mark,
             descriptors_mark,
+            audit_mark: context.audited.mark(),
         }
     }
 
@@ -249,6 +251,7 @@ impl Runner {
         self.restore_access_mode(savepoint);
         self.context.settings_changed();
         self.context.rollback_catalog_to(savepoint.catalog_mark);
+        self.context.audit_end(savepoint.audit_mark, false);
         self.context.deferred().rollback_to(savepoint.constraints_mark);
         self.context.announcements.lock().rollback_to(savepoint.announcements_mark);
     }

@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
+use alluvium_types::functions::system::access::{Encryption, RuleEntry};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -27,12 +28,38 @@ pub struct ConnectionRequest {
     pub server: String,
     /// Secret for cancel requests: random.
     pub secret: u32,
-    /// Version of the protocol and cipher that encrypt the connection.
-    pub encryption: Option<(String, String)>,
+    /// The TLS session, if the connection has one.
+    pub encryption: Option<Encryption>,
+}
+
+/// The file with the rules by which a listener admits clients.
+pub trait AccessFile: Send + Sync {
+    /// Its lines as they are now, which need not be the rules in force. Fails if it cannot be read.
+    fn entries(&self) -> Result<Vec<RuleEntry>>;
+
+    /// Puts its rules in force. After an error the earlier ones stay.
+    fn reload(&self) -> Result<()>;
 }
 
 impl Server {
-    /// The SCRAM verifier of a role that may log in and whose password has not expired; `None` for any other.
+    /// The same with the file that `pg_hba_file_rules` shows and `pg_reload_conf()` reloads.
+    pub fn with_access_file(self, access_file: Option<Arc<dyn AccessFile>>) -> Self {
+        Self { access_file, ..self }
+    }
+
+    /// Whether both roles exist, and `user` is `group` or a member of it. A superuser is not a member of every role.
+    pub fn is_member(&self, user: &str, group: &str) -> Result<bool> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let roles = catalog.role_by_name(user).zip(catalog.role_by_name(group));
+        Ok(roles.is_some_and(|(user, group)| catalog.is_member(user.oid, group.oid)))
+    }
+
+    /// Whether a role exists and has the attribute LOGIN.
+    pub fn may_log_in(&self, user: &str) -> Result<bool> {
+        Ok(self.catalogs.committed(POSTGRES_DATABASE_OID)?.role_by_name(user).is_some_and(|role| role.login))
+    }
+
+    /// The SCRAM verifier or MD5 hash of a role that may log in and whose password has not expired; `None` for any other.
     pub fn verifier(&self, user: &str) -> Result<Option<String>> {
         let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
         let now_us = (self.clock)();

@@ -1,5 +1,6 @@
-//! Logins, and the role under which a statement runs.
+//! Logins, the role under which a statement runs, and the audit log.
 
+pub(crate) mod audit;
 pub(crate) mod connect;
 pub(crate) mod first_password;
 pub(crate) mod frames;

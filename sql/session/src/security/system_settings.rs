@@ -39,10 +39,14 @@ impl Session {
 
 impl SessionContext {
     /// `pg_reload_conf()`. Reading the catalog waits until all changes are durable, so every session's next transaction has them.
+    /// This compute also reloads its access rules.
     pub(crate) fn reload_configuration(&self) -> Result<Datum> {
         if !self.catalog()?.is_superuser(self.role()) {
             let message = "permission denied for function pg_reload_conf";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        if let Some(Err(error)) = self.server.access_file.as_ref().map(|file| file.reload()) {
+            self.notify(Severity::Warning, error);
         }
         Ok(Datum::Bool(true))
     }

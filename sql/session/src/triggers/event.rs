@@ -29,6 +29,15 @@ impl Runner {
         source: &str,
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
+        self.context.audit_ddl(statement, || self.execute_with_event_triggers(statement, source, variables))
+    }
+
+    fn execute_with_event_triggers(
+        &self,
+        statement: &Ddl,
+        source: &str,
+        variables: Option<VariableValues<'_>>,
+    ) -> Result<String> {
         // The interrupted statement holds descriptors that it has yet to write.
         if self.context.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
             return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));

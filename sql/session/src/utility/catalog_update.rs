@@ -62,6 +62,16 @@ impl Runner {
         parsed: &ParsedStatement,
         parameters: Parameters<'_>,
     ) -> Result<u64> {
+        let describe = || ("UPDATE".to_owned(), parsed.ast.to_string());
+        self.context.audit_statement(describe, || self.run_catalog_update(update, parsed, parameters))
+    }
+
+    fn run_catalog_update(
+        &self,
+        update: CatalogUpdate<'_>,
+        parsed: &ParsedStatement,
+        parameters: Parameters<'_>,
+    ) -> Result<u64> {
         let (catalog, name) = (self.context.catalog()?, &update.statement.target.relation.name);
         if !matches!(catalog.relation_by_text(&name.dotted(), &self.context.search_path()), Some(Relation::System(_))) {
             return Err(SqlError::unsupported(format!("this UPDATE of a table that hides {}", name.name)));

@@ -18,6 +18,10 @@ pub trait SystemInformation: Send + Sync {
     fn activity(&self) -> Vec<Activity> {
         Vec::new()
     }
+    /// The lines of the file of access rules as it is now, for `pg_hba_file_rules`.
+    fn access_rules(&self) -> Result<Vec<super::access::RuleEntry>> {
+        Ok(Vec::new())
+    }
     /// Running index builds, for `pg_stat_progress_create_index`.
     fn index_builds(&self) -> Vec<IndexBuildEntry> {
         Vec::new()
@@ -217,8 +221,7 @@ pub struct Activity {
     pub application_name: String,
     pub client_address: Option<std::sync::Arc<crate::Inet>>,
     pub client_port: Option<i32>,
-    /// Version of the protocol and cipher that encrypt the connection.
-    pub encryption: Option<(String, String)>,
+    pub encryption: Option<super::access::Encryption>,
     pub backend_start_us: i64,
     pub transaction_start_us: Option<i64>,
     pub query_start_us: Option<i64>,

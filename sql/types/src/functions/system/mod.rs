@@ -1,5 +1,6 @@
 //! System information and administration functions.
 
+pub mod access;
 pub(crate) mod administration;
 pub(crate) mod advisory;
 pub(crate) mod check;

@@ -1,0 +1,71 @@
+//! The file of access rules, and the rules in force.
+
+use std::io::Read;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_session::AccessFile;
+use alluvium_types::functions::system::access::RuleEntry;
+use parking_lot::Mutex;
+
+use super::rules::{self, Rule};
+
+/// Each login searches the rules from the first.
+pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
+
+/// A file in the syntax of `pg_hba.conf`. Its rules take effect together or not at all.
+pub struct RulesFile {
+    path: PathBuf,
+    in_force: Mutex<Arc<Vec<Rule>>>,
+    /// Held during a reload, so that an older text cannot replace a newer one.
+    reloading: Mutex<()>,
+}
+
+impl RulesFile {
+    /// Loads the file. F0000 if it cannot be read, has an error, or has no rule.
+    pub fn open(path: PathBuf) -> Result<RulesFile> {
+        let file = RulesFile { path, in_force: Mutex::default(), reloading: Mutex::default() };
+        file.reload().map(|()| file)
+    }
+
+    pub(super) fn in_force(&self) -> Arc<Vec<Rule>> {
+        self.in_force.lock().clone()
+    }
+
+    fn error(&self, reason: impl std::fmt::Display) -> SqlError {
+        let message = format!("could not load the access rules in {}: {reason}", self.path.display());
+        SqlError::new(SqlState::CONFIG_FILE_ERROR, message)
+    }
+
+    fn read(&self) -> Result<String> {
+        let mut text = String::new();
+        let file = std::fs::File::open(&self.path).map_err(|error| self.error(error))?;
+        match file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(|error| self.error(error))? {
+            0..=MAX_FILE_BYTES => Ok(text),
+            _ => Err(self.error(format!("the file has more than {MAX_FILE_BYTES} bytes"))),
+        }
+    }
+}
+
+impl AccessFile for RulesFile {
+    fn entries(&self) -> Result<Vec<RuleEntry>> {
+        let entries = rules::parse(&self.read()?).into_iter().map(|(line_number, rule)| match rule {
+            Ok(rule) => rule.entry(line_number),
+            Err(error) => RuleEntry { line_number, error: Some(error), ..RuleEntry::default() },
+        });
+        Ok(entries.collect())
+    }
+
+    fn reload(&self) -> Result<()> {
+        let _reloading = self.reloading.lock();
+        let lines = rules::parse(&self.read()?).into_iter();
+        let rules = lines.map(|(number, rule)| rule.map_err(|error| self.error(format!("line {number}: {error}"))));
+        let rules = rules.collect::<Result<Vec<_>>>()?;
+        if rules.is_empty() {
+            return Err(self.error("the file contains no entries"));
+        }
+        *self.in_force.lock() = Arc::new(rules);
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Admission of clients: the access rules, the methods of authentication, and the limit on failed logins.
+//!
+//! ```text
+//! start-up packet → first matching rule → client certificate → limit → password exchange → limit and verdict
+//! ```
+
+pub(crate) mod certificate;
+mod file;
+mod limit;
+mod passwords;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
+
+use alluvium_base::error::{SqlError, SqlState};
+use bytes::BytesMut;
+pub use file::RulesFile;
+pub use limit::LoginLimit;
+use rules::{Client, ClientCheck, Method};
+
+use crate::proxy::Origin;
+use crate::startup::{OpeningError, Startup};
+use crate::tls::Stream;
+use crate::{Authentication, Front};
+
+/// The demands on one client.
+pub(crate) struct Demand {
+    method: Method,
+    /// The rule requires a certificate for this role, and the client's is for another.
+    has_foreign_certificate: bool,
+    address: IpAddr,
+    /// There are no rules, and the client is on loopback where that is trusted: it may take any role of any branch.
+    pub(crate) is_unrestricted: bool,
+}
+
+impl Demand {
+    /// The method's name in a rule.
+    pub(crate) fn method(&self) -> &'static str {
+        self.method.name()
+    }
+}
+
+fn refusal(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}
+
+impl Front {
+    /// Applies the rules. 28000 if none admits the client, or it lacks a certificate that its rule requires.
+    pub(crate) fn demand(&self, stream: &Stream, origin: &Origin, startup: &Startup) -> Result<Demand, SqlError> {
+        let (user, database, address) = (&*startup.user, &*startup.database, origin.client.ip().to_canonical());
+        let Some(file) = &self.config.rules else {
+            let is_unrestricted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
+            let method = if is_unrestricted { Method::Trust } else { Method::Scram };
+            return Ok(Demand { method, has_foreign_certificate: false, address, is_unrestricted });
+        };
+        let (rules, is_encrypted) = (file.in_force(), stream.is_encrypted());
+        let client = Client { address, is_encrypted, user, database };
+        let found = rules::first_match(&rules, &client, &|group| self.server.is_member(user, group))?;
+        let encryption = if is_encrypted { "SSL encryption" } else { "no encryption" };
+        let named = format!("host \"{address}\", user \"{user}\", database \"{database}\", {encryption}");
+        let rule = found.ok_or_else(|| refusal(format!("no pg_hba.conf entry for {named}")))?;
+        let method = match rule.method {
+            Method::Reject => return Err(refusal(format!("pg_hba.conf rejects connection for {named}"))),
+            // The address is that of a proxy, or one that means something only on the proxy's machine.
+            Method::Trust if !origin.may_be_trusted => Method::Scram,
+            method => method,
+        };
+        let mut has_foreign_certificate = false;
+        if let Some(check) = rule.client_check {
+            if !self.config.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
+                let message = "client certificates can only be checked if a root certificate store is available";
+                return Err(SqlError::new(SqlState::CONFIG_FILE_ERROR, message));
+            }
+            let certificate = stream.encryption().and_then(|tls| tls.certificate);
+            let certificate = certificate.ok_or_else(|| refusal("connection requires a valid client certificate"))?;
+            has_foreign_certificate = check == ClientCheck::Full && certificate.common_name.as_deref() != Some(user);
+        }
+        Ok(Demand { method, has_foreign_certificate, address, is_unrestricted: false })
+    }
+
+    /// Authenticates the client. A role that is unknown, or has no usable password, fails like a wrong password.
+    pub(crate) async fn authenticate(
+        &self,
+        stream: &mut Stream,
+        input: &mut BytesMut,
+        user: &str,
+        demand: &Demand,
+    ) -> Result<(), OpeningError> {
+        if matches!(demand.method, Method::Trust | Method::Certificate) {
+            let name = if demand.method == Method::Trust { "\"trust\"" } else { "certificate" };
+            return match demand.has_foreign_certificate {
+                true => Err(refusal(format!("{name} authentication failed for user \"{user}\"")).into()),
+                false => Ok(()),
+            };
+        }
+        let admit = |has_failed| match &self.config.login_limit {
+            Some(limit) => limit.admit(demand.address, user, has_failed, tokio::time::Instant::now()),
+            None => Ok(()),
+        };
+        admit(false)?;
+        let stored = self.server.verifier(user)?;
+        let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
+        let confirmation = challenge.run(demand.method, stream, input).await?;
+        let confirmation = confirmation.filter(|_| !demand.has_foreign_certificate);
+        // Again, since many exchanges may have begun within the limit. Beyond it, right and wrong passwords get the same answer.
+        admit(confirmation.is_none())?;
+        let message = format!("password authentication failed for user \"{user}\"");
+        let confirmation = confirmation.ok_or_else(|| SqlError::new(SqlState::INVALID_PASSWORD, message))?;
+        Ok(passwords::send(stream, &confirmation).await?)
+    }
+}

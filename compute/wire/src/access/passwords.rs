@@ -1,0 +1,159 @@
+//! The exchanges in which a client proves its password: SCRAM-SHA-256, MD5, and the password itself.
+
+use std::sync::OnceLock;
+
+use alluvium_base::scram::{ITERATIONS, SALT_BYTES, hmac, is_md5_hash, keys, salted_password};
+use base64::Engine;
+use bytes::{Buf, BytesMut};
+use md5::{Digest, Md5};
+use rand::Rng;
+use tokio::io::AsyncWriteExt;
+
+use super::rules::Method;
+use crate::frontend::{Fields, Malformed};
+use crate::scram::{self, Exchange, Verifier, same};
+use crate::startup::{OpeningError, fill, violation};
+use crate::tls::Stream;
+use crate::{backend, limits};
+
+/// The most rounds of a verifier that the method `password` computes. A role can store any count, and hashing is not interrupted.
+const MAX_ITERATIONS: u32 = 1_000_000;
+
+/// A role's password, to be proved.
+pub(super) struct Challenge<'a> {
+    pub(super) user: &'a str,
+    /// `pg_authid.rolpassword`.
+    pub(super) stored: Option<&'a str>,
+    /// See [`crate::WireConfig::secret`].
+    pub(super) secret: &'a str,
+}
+
+impl Challenge<'_> {
+    /// Runs the exchange up to its verdict: the messages that confirm the password, or `None` if it is wrong.
+    pub(super) async fn run(
+        &self,
+        method: Method,
+        stream: &mut Stream,
+        input: &mut BytesMut,
+    ) -> Result<Option<Vec<u8>>, OpeningError> {
+        let user = self.user.as_bytes();
+        // The empty password is no password.
+        let hash = self.stored.filter(|stored| is_md5_hash(stored) && *stored != md5_hash(b"", user));
+        let mut out = Vec::new();
+        let is_right = match (method, hash) {
+            (Method::Md5, Some(hash)) => {
+                let salt: [u8; 4] = random();
+                backend::authentication_md5(&mut out, salt);
+                let expected = md5_hash(&hash.as_bytes()["md5".len()..], &salt);
+                same(&ask(stream, input, &out).await?, expected.as_bytes())
+            }
+            (Method::Password, _) => {
+                backend::authentication_cleartext(&mut out);
+                let password = ask(stream, input, &out).await?;
+                // Also for an MD5 hash, so that the time taken is the same.
+                let fits_verifier = tokio::task::block_in_place(|| self.fits_verifier(&password));
+                fits_verifier || hash.is_some_and(|hash| same(md5_hash(&password, user).as_bytes(), hash.as_bytes()))
+            }
+            _ => return self.scram(stream, input).await,
+        };
+        Ok(is_right.then(Vec::new))
+    }
+
+    pub(super) fn fits_verifier(&self, password: &[u8]) -> bool {
+        let (Ok(password), verifier) = (std::str::from_utf8(password), self.verifier()) else { return false };
+        !password.is_empty()
+            && verifier.iterations <= MAX_ITERATIONS
+            && same(&keys(&salted_password(password, &verifier.salt, verifier.iterations)).0, &verifier.stored_key)
+    }
+
+    async fn scram(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Option<Vec<u8>>, OpeningError> {
+        let binding = stream.binding().map(<[u8]>::to_vec);
+        let mut out = Vec::new();
+        backend::authentication_sasl(&mut out, binding.is_some());
+        send(stream, &out).await?;
+
+        let first = read_password_message(stream, input).await?;
+        let mut fields = Fields { rest: &first };
+        let malformed = |error: Malformed| violation(format!("malformed SCRAM message: {error}"));
+        let mechanism = fields.text().map_err(malformed)?;
+        let binds = mechanism == "SCRAM-SHA-256-PLUS" && binding.is_some();
+        if !binds && mechanism != "SCRAM-SHA-256" {
+            return Err(violation("client selected an invalid SASL authentication mechanism").into());
+        }
+        let length = fields.u32().map_err(malformed)? as usize;
+        if length != fields.rest.len() {
+            return Err(violation("malformed SCRAM message").into());
+        }
+        let malformed = |scram::Malformed(reason)| violation(format!("malformed SCRAM message: {reason}"));
+        let nonce = base64::engine::general_purpose::STANDARD.encode(random::<18>());
+        let exchange =
+            Exchange::begin(fields.rest, self.verifier(), &nonce, binding.as_deref(), binds).map_err(malformed)?;
+        out.clear();
+        backend::authentication_sasl_continue(&mut out, &exchange.server_first);
+        send(stream, &out).await?;
+
+        let last = read_password_message(stream, input).await?;
+        Ok(exchange.finish(&last).map_err(malformed)?.map(|server_final| {
+            out.clear();
+            backend::authentication_sasl_final(&mut out, &server_final);
+            out
+        }))
+    }
+
+    /// The role's verifier, or a mock that no password fits. Like a real salt, the mock's is the same at each attempt and on each
+    /// compute, so the exchange does not show which roles exist.
+    pub(super) fn verifier(&self) -> Verifier {
+        static OF_PROCESS: OnceLock<[u8; 32]> = OnceLock::new();
+        let key: &[u8] = if self.secret.is_empty() { OF_PROCESS.get_or_init(random) } else { self.secret.as_bytes() };
+        let mock = Verifier {
+            salt: hmac(key, &[b"mock salt:", self.user.as_bytes()])[..SALT_BYTES].to_vec(),
+            iterations: ITERATIONS,
+            stored_key: random::<32>().to_vec(),
+            server_key: random::<32>().to_vec(),
+        };
+        self.stored.and_then(Verifier::parse).unwrap_or(mock)
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]
+fn random<const BYTES: usize>() -> [u8; BYTES] {
+    rand::rng().random()
+}
+
+fn md5_hash(secret: &[u8], salt: &[u8]) -> String {
+    let digest = Md5::new().chain_update(secret).chain_update(salt).finalize();
+    digest.iter().fold("md5".to_owned(), |text, byte| text + &format!("{byte:02x}"))
+}
+
+pub(super) async fn send(stream: &mut Stream, messages: &[u8]) -> std::io::Result<()> {
+    stream.write_all(messages).await?;
+    stream.flush().await
+}
+
+/// Sends a request, and returns the string of the PasswordMessage that answers it.
+async fn ask(stream: &mut Stream, input: &mut BytesMut, request: &[u8]) -> Result<Vec<u8>, OpeningError> {
+    send(stream, request).await?;
+    let answer = read_password_message(stream, input).await?;
+    let text = answer.strip_suffix(b"\0").filter(|text| !text.contains(&0));
+    Ok(text.ok_or_else(|| violation("invalid password packet size"))?.to_vec())
+}
+
+async fn read_password_message(stream: &mut Stream, input: &mut BytesMut) -> Result<BytesMut, OpeningError> {
+    let closed = || std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
+    if !fill(stream, input, 5).await? {
+        return Err(closed().into());
+    }
+    let length = u32::from_be_bytes([input[1], input[2], input[3], input[4]]) as usize;
+    if input[0] != b'p' {
+        return Err(violation(format!("expected password response, got message type {}", input[0])).into());
+    }
+    if !(4..=limits::AUTHENTICATION_MESSAGE_BYTES).contains(&length) {
+        return Err(violation("invalid message length").into());
+    }
+    if !fill(stream, input, length + 1).await? {
+        return Err(closed().into());
+    }
+    let mut frame = input.split_to(length + 1);
+    frame.advance(5);
+    Ok(frame)
+}

@@ -1,0 +1,54 @@
+//! The access rules and the TLS sessions of a server, as system views show them.
+
+use alluvium_base::error::Result;
+use num_bigint::BigInt;
+
+use crate::Numeric;
+
+/// A row of `pg_hba_file_rules`. A line with an error has only its number besides.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct RuleEntry {
+    pub line_number: i32,
+    pub kind: Option<String>,
+    pub databases: Vec<String>,
+    pub roles: Vec<String>,
+    pub address: Option<String>,
+    pub netmask: Option<String>,
+    pub method: Option<String>,
+    pub options: Vec<String>,
+    pub error: Option<String>,
+}
+
+/// The TLS session of a connection.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    /// `TLSv1.2` or `TLSv1.3`.
+    pub version: &'static str,
+    /// The name of the cipher suite.
+    pub cipher: String,
+    /// The length of its key.
+    pub bits: i32,
+    /// The client's certificate, which has been verified.
+    pub certificate: Option<ClientCertificate>,
+}
+
+/// The names in an X.509 certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// The subject, in the form `/O=Example/CN=app`.
+    pub subject: String,
+    /// The subject's common name, if it has exactly one.
+    pub common_name: Option<String>,
+    /// The issuer, in the form of the subject.
+    pub issuer: String,
+    /// Big-endian, in two's complement.
+    pub serial: Vec<u8>,
+}
+
+impl ClientCertificate {
+    /// `pg_stat_ssl.client_serial`. 22003 beyond the range of `numeric`.
+    pub fn serial_number(&self) -> Result<Numeric> {
+        Numeric::from_big(BigInt::from_signed_bytes_be(&self.serial), 0)
+    }
+}
