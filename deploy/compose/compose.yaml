@@ -5,6 +5,7 @@
 #     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords
 #
 # The volume `secrets` has all secrets, and only the two services of that name mount it. The others get copies of those that they need.
+# It includes certificates, with which all traffic but health checks is encrypted. `access/pg_hba.conf` has the access rules.
 #
 # With --profile metrics also Prometheus (port 9090) and Grafana (port 3000), and with --profile cache a cache node.
 # The zones a, b and c are only names here: they show how standbys and second copies of shards are placed.
@@ -28,12 +29,25 @@ x-alluvium: &alluvium
   environment: &environment
     ALLUVIUM_CLUSTER_ID: compose
     ALLUVIUM_CLUSTER_TOKEN_FILE: /secrets/cluster/cluster-token
+    ALLUVIUM_CLUSTER_TLS_AUTHORITY: /secrets/cluster/authority.pem
+    ALLUVIUM_CLUSTER_TLS_CERTIFICATE: /secrets/cluster/certificate.pem
+    ALLUVIUM_CLUSTER_TLS_KEY: /secrets/cluster/key.pem
+    ALLUVIUM_TLS_CERTIFICATE: /secrets/clients/certificate.pem
+    ALLUVIUM_TLS_KEY: /secrets/clients/key.pem
+    ALLUVIUM_HBA_FILE: /access/pg_hba.conf
+    # Without a value: taken from the shell, if they are set there.
+    ALLUVIUM_TLS_CLIENT_AUTHORITY:
+    ALLUVIUM_TLS_CLIENT_CRL:
+    ALLUVIUM_AUDIT_DIR: /audit
     ALLUVIUM_LOG_SERVICE: log1:6300,log2:6300,log3:6300
     ALLUVIUM_PEERS: 1=log1:6300,2=log2:6300,3=log3:6300
     ALLUVIUM_STORE: ${ALLUVIUM_STORE:-s3://alluvium/database}
-    ALLUVIUM_STORE_ENDPOINT: ${ALLUVIUM_STORE_ENDPOINT:-http://store:9000}
+    ALLUVIUM_STORE_ENDPOINT: ${ALLUVIUM_STORE_ENDPOINT:-https://store:9000}
     ALLUVIUM_STORE_REGION: ${ALLUVIUM_STORE_REGION:-us-east-1}
     ALLUVIUM_STORE_CREDENTIALS: /secrets/store/s3-credentials
+    # The authority of the bundled store, and the public ones.
+    SSL_CERT_FILE: /secrets/store/authority.pem
+    SSL_CERT_DIR: /etc/ssl/certs
     # Backups in a second store, if the shell names one: `control` makes them, and page servers repair from them.
     ALLUVIUM_BACKUP_TO: ${ALLUVIUM_BACKUP_TO:-}
     ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres/postgres-password
@@ -49,7 +63,11 @@ x-alluvium: &alluvium
 
 x-secrets:
   - &cluster secrets-cluster:/secrets/cluster:ro
-  - &store secrets-store:/secrets/store:ro
+  - &clients secrets-clients:/secrets/clients:ro
+  - &store-log secrets-store-log:/secrets/store:ro
+  - &store-pages secrets-store-pages:/secrets/store:ro
+  - &store-compute secrets-store-compute:/secrets/store:ro
+  - &access ./access:/access:ro
   - &postgres secrets-postgres:/secrets/postgres:ro
 
 services:
@@ -64,13 +82,21 @@ services:
     environment:
       <<: *environment
       ALLUVIUM_DISTRIBUTE_SECRETS: /secrets
-      # Without a value: taken from the shell, if they are set there.
+      ALLUVIUM_CLIENT_HOSTS: balancer,control,${ALLUVIUM_CLIENT_HOSTS:-}
+      ALLUVIUM_CLUSTER_HOSTS: log1,log2,log3,pages1,pages2,compactor,cache1,compute1,compute2,compute3,compute4
+      ALLUVIUM_STORE_HOSTS: store
       ALLUVIUM_STORE_ACCESS_KEY:
       ALLUVIUM_STORE_SECRET_KEY:
     volumes:
       - secrets:/all-secrets
       - secrets-cluster:/secrets/cluster
+      - secrets-clients:/secrets/clients
+      - secrets-authorities:/secrets/authorities
       - secrets-store:/secrets/store
+      - secrets-store-log:/secrets/store-log
+      - secrets-store-pages:/secrets/store-pages
+      - secrets-store-compute:/secrets/store-compute
+      - secrets-store-control:/secrets/store-control
       - secrets-postgres:/secrets/postgres
       - secrets-api:/secrets/api
       - secrets-store-root:/secrets/store-root
@@ -102,39 +128,45 @@ services:
     logging: *logging
     restart: unless-stopped
     depends_on: {make-secrets: {condition: service_completed_successfully}}
-    command: server /data
+    command: server /data --certs-dir /secrets
     environment: {MINIO_ROOT_USER_FILE: /secrets/s3-user, MINIO_ROOT_PASSWORD_FILE: /secrets/s3-password}
     volumes: ["store:/data", "secrets-store-root:/secrets:ro"]
 
   # The store's health check, which also fits an external store: waits for it, creates the bucket and tries conditional PUT.
+  # In the bundled store it then creates an account for each tier.
   bucket:
     <<: *alluvium
     restart: "no"
     depends_on: {make-secrets: {condition: service_completed_successfully}}
     healthcheck: {disable: true}
-    command: ctl prepare-store --wait 2min
+    command: ctl prepare-store --wait 2min --accounts /secrets
     environment: {<<: *environment, ALLUVIUM_LOG: error}
-    volumes: [*store]
+    volumes:
+      - secrets-store:/secrets/store:ro
+      - secrets-store-log:/secrets/store-log:ro
+      - secrets-store-pages:/secrets/store-pages:ro
+      - secrets-store-compute:/secrets/store-compute:ro
+      - secrets-store-control:/secrets/store-control:ro
 
-  log1: {<<: *alluvium, command: "logstore --node-id 1 --zone a --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store]}
-  log2: {<<: *alluvium, command: "logstore --node-id 2 --zone b --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store]}
-  log3: {<<: *alluvium, command: "logstore --node-id 3 --zone c --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store]}
+  log1: {<<: *alluvium, command: "logstore --node-id 1 --zone a --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store-log]}
+  log2: {<<: *alluvium, command: "logstore --node-id 2 --zone b --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store-log]}
+  log3: {<<: *alluvium, command: "logstore --node-id 3 --zone c --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store-log]}
 
-  pages1: {<<: *alluvium, command: "pageserver --id pages1 --zone a --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store]}
-  pages2: {<<: *alluvium, command: "pageserver --id pages2 --zone b --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store]}
-  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store]}
+  pages1: {<<: *alluvium, command: "pageserver --id pages1 --zone a --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store-pages]}
+  pages2: {<<: *alluvium, command: "pageserver --id pages2 --zone b --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store-pages]}
+  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store-pages]}
   cache1: {<<: *alluvium, profiles: [cache], command: "cache --id cache1 --listen 0.0.0.0:6600 --advertise cache1:6600 --admin-listen 0.0.0.0:8432 --memory 512MiB", volumes: [*cluster]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", *cluster, *store, *postgres]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", *cluster, *store, *postgres]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", *cluster, *store, *postgres]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", *cluster, *store, *postgres]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "audit1:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "audit2:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "audit3:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "audit4:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
 
   control:
     <<: *alluvium
     command: control --listen 0.0.0.0:8430 --tokens /secrets/api/tokens
     healthcheck: {test: [CMD, /alluvium, ctl, health, --api, "http://127.0.0.1:8430"]}
-    volumes: [*cluster, *store, "secrets-api:/secrets/api:ro"]
+    volumes: [*cluster, *clients, "secrets-store-control:/secrets/store:ro", "secrets-api:/secrets/api:ro"]
     environment:
       <<: *environment
       ALLUVIUM_CHECK_WRITE_ADDRESS: balancer:5432
@@ -154,7 +186,7 @@ services:
     image: docker.io/prom/prometheus:v3.5.0
     logging: *logging
     profiles: [metrics]
-    volumes: ["./prometheus.yml:/etc/prometheus/prometheus.yml:ro", "./rules.yml:/etc/prometheus/rules.yml:ro", "prometheus:/prometheus"]
+    volumes: ["./prometheus.yml:/etc/prometheus/prometheus.yml:ro", "./rules.yml:/etc/prometheus/rules.yml:ro", "prometheus:/prometheus", "secrets-authorities:/authorities:ro"]
     ports: ["127.0.0.1:9090:9090"]
 
   grafana:
@@ -168,4 +200,6 @@ services:
     ports: ["127.0.0.1:3000:3000"]
 
 volumes: {secrets: , secrets-cluster: , secrets-store: , secrets-postgres: , secrets-api: , secrets-store-root: , secrets-grafana: ,
+  secrets-clients: , secrets-authorities: , secrets-store-log: , secrets-store-pages: , secrets-store-compute: , secrets-store-control: ,
+  audit1: , audit2: , audit3: , audit4: ,
   store: , log1: , log2: , log3: , pages1: , pages2: , compute1: , compute2: , compute3: , compute4: , prometheus: }

@@ -2,14 +2,19 @@
 //! command, environment and volumes, in a network namespace where the services' names mean their addresses.
 //! Static checks of the other files in `deploy/` follow. `tests/deployment` runs the real containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_transport::tls::{Tls, trial};
 use serde_json::json;
 use serde_yaml_ng::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::harness::api::Api;
 use crate::harness::namespaces::Network;
@@ -62,7 +67,12 @@ fn service(name: &str, found: &Value, volumes: &Path) -> Service {
     let root = volumes.join("roots").join(name).display().to_string();
     for mount in found["volumes"].as_sequence().into_iter().flatten().map(text) {
         let mut parts = mount.split(':');
-        let volume = volumes.join(parts.next().expect("a volume"));
+        let source = parts.next().expect("a volume");
+        let volume = if source.starts_with("./") {
+            tools::repository().join("deploy/compose").join(source)
+        } else {
+            volumes.join(source)
+        };
         let link = PathBuf::from(format!("{root}{}", parts.next().expect("where it is mounted")));
         for directory in [&volume, link.parent().expect("below the root")] {
             std::fs::create_dir_all(directory).expect("the directory can be written");
@@ -77,6 +87,47 @@ fn service(name: &str, found: &Value, volumes: &Path) -> Service {
             .filter(|(_, value)| !value.is_null())
             .map(|(name, value)| (text(name), place(text(value))))
             .collect(),
+    }
+}
+
+/// The certificate of a kind among the secrets.
+fn certificate(volumes: &Path, kind: &str) -> Tls {
+    let [authority, certificate, key] = ["authority", "certificate", "key"]
+        .map(|part| std::fs::read(volumes.join(format!("secrets/{kind}-{part}.pem"))).expect("it has been made"));
+    Tls::new(&authority, &certificate, &key).expect("they fit together")
+}
+
+/// Puts TLS in front of a store, and accepts the requests that create accounts, which are counted.
+async fn serve_with_tls(listener: TcpListener, store: SocketAddr, tls: Tls, admin_requests: Arc<AtomicUsize>) {
+    while let Ok((socket, _)) = listener.accept().await {
+        let (acceptor, admin_requests) = (tls.admin_acceptor(), admin_requests.clone());
+        tokio::spawn(async move {
+            socket.set_nodelay(true)?;
+            let (mut client, mut first) = (acceptor.accept(socket).await?, [0; 11]);
+            client.read_exact(&mut first).await?;
+            if &first == b"PUT /minio/" {
+                admin_requests.fetch_add(1, Ordering::SeqCst);
+                client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await?;
+                client.flush().await?;
+                return client.read_to_end(&mut Vec::new()).await.map(drop);
+            }
+            let mut store = TcpStream::connect(store).await?;
+            store.set_nodelay(true)?;
+            store.write_all(&first).await?;
+            tokio::io::copy_bidirectional(&mut client, &mut store).await.map(drop)
+        });
+    }
+}
+
+/// Passes plain connections on to the HTTPS port of `control`, whose certificate it verifies.
+async fn connect_with_tls(listener: TcpListener, control: SocketAddr, tls: Tls) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(tls.admin_client()));
+        tokio::spawn(async move {
+            let name = "localhost".try_into().expect("a host name");
+            let mut server = connector.connect(name, TcpStream::connect(control).await?).await?;
+            tokio::io::copy_bidirectional(&mut client, &mut server).await
+        });
     }
 }
 
@@ -97,8 +148,9 @@ async fn the_compose_file_brings_up_a_cluster() {
         nodes.iter().map(|(name, node)| ((*name).to_owned(), network.host(*node))).collect();
     hosts.push(("store".to_owned(), network.gateway()));
     network.set_hosts(&hosts);
-    let store: SocketAddr = format!("{}:9000", network.gateway()).parse().expect("an address");
-    let store = S3Server::start_at(store, Honesty::Honest, |_, _| Fault::None).await;
+    let mut store_port = Some(TcpListener::bind(format!("{}:9000", network.gateway())).await.expect("it is free"));
+    let store = S3Server::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), Honesty::Honest, |_, _| Fault::None).await;
+    let admin_requests = Arc::new(AtomicUsize::new(0));
     store.remove_bucket();
 
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -114,6 +166,11 @@ async fn the_compose_file_brings_up_a_cluster() {
         let mut command = command(name, found);
         if found["restart"] == "no" {
             tools::succeeded(name, command.output().expect("it starts"));
+            // The first service has made the certificates.
+            if let Some(port) = store_port.take() {
+                let tls = certificate(directory.path(), "store");
+                tokio::spawn(serve_with_tls(port, store.address, tls, admin_requests.clone()));
+            }
             continue;
         }
         let child = command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("it starts");
@@ -122,7 +179,14 @@ async fn the_compose_file_brings_up_a_cluster() {
     let secret = |name: &str| std::fs::read_to_string(directory.path().join("secrets").join(name)).expect("a secret");
     let (token, password) = (secret("operator-token"), secret("postgres-password"));
     let control = format!("{}:8430", network.host(nodes["control"])).parse().expect("an address");
-    let api = Api { address: control, token: &token };
+    let plain = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let api = Api { address: plain.local_addr().expect("it is bound"), token: &token };
+    tokio::spawn(connect_with_tls(plain, control, certificate(directory.path(), "clients")));
+    assert_eq!(admin_requests.load(Ordering::SeqCst), 12, "a policy, an account and their attachment for four tiers");
+    let credentials = ["", "-log", "-pages", "-compute", "-control"].map(|tier| {
+        std::fs::read(directory.path().join(format!("secrets-store{tier}/s3-credentials"))).expect("a secret")
+    });
+    assert_eq!(BTreeSet::from(credentials).len(), 5);
     let primary = "/v1/clusters/main/instances/primary";
     let writer = || {
         let found = api.get(primary);
@@ -142,14 +206,21 @@ async fn the_compose_file_brings_up_a_cluster() {
         }
     };
     wait("a primary and its standby", &|| api.call("GET", primary, "").1["state"] == "READY");
-    let ask = |name: &str, sql: &str| {
+    let psql = |name: &str, mode: &str, sql: &str| {
         let address = format!("{}:5432", network.host(nodes[name])).parse().expect("an address");
         let mut psql = tools::client_program("psql", address);
-        let output = psql.env("PGPASSWORD", &password).args(["-X", "-At", "-v", "ON_ERROR_STOP=1", "-c", sql]).output();
-        tools::succeeded(sql, output.expect("psql starts")).trim().to_owned()
+        psql.env("PGHOST", "localhost").env("PGHOSTADDR", network.host(nodes[name])).env("PGSSLMODE", mode);
+        psql.env("PGSSLROOTCERT", directory.path().join("secrets-clients/authority.pem")).env("PGPASSWORD", &password);
+        psql.args(["-X", "-At", "-v", "ON_ERROR_STOP=1", "-c", sql]).output().expect("psql starts")
     };
+    let ask = |name: &str, sql: &str| tools::succeeded(sql, psql(name, "verify-full", sql)).trim().to_owned();
     let first = writer().expect("there is one");
     ask(&first, "CREATE TABLE t AS SELECT generate_series(1, 1000) AS a");
+    assert!(String::from_utf8_lossy(&psql(&first, "disable", "SELECT 1").stderr).contains("no pg_hba.conf entry"));
+    let audit = directory.path().join(first.replace("compute", "audit")).join("audit.log");
+    assert!(std::fs::read_to_string(audit).expect("an audit log").contains("CREATE TABLE t AS"));
+    // `control` asks the primary's admin port.
+    wait("the statement in the console", &|| api.get("/v1/status").to_string().contains("CREATE TABLE t AS"));
 
     // One call for a pool of two, which all idle computes join; then the primary's machine dies.
     let pool = json!({ "instanceType": "READ_POOL", "readPoolConfig": { "nodeCount": 2 } }).to_string();
@@ -161,11 +232,34 @@ async fn the_compose_file_brings_up_a_cluster() {
     wait("another primary", &|| writer().is_some_and(|now| now != first));
     assert_eq!(ask(&writer().expect("there is one"), "SELECT count(*) FROM t"), "1000");
     for name in running.keys().filter(|name| *name != "control") {
-        let address = format!("{}:8432", network.host(nodes[name.as_str()]));
-        let health =
-            Command::new(binary()).args(["ctl", "health", "/metrics", "--api", &format!("http://{address}")]).output();
-        tools::succeeded(name, health.expect("it starts"));
+        let health = |scheme: &str, path: &str| {
+            let mut ctl = Command::new("ip");
+            ctl.args(["netns", "exec", &network.name(nodes["control"]), &binary(), "ctl", "health", path]);
+            ctl.arg("--authority").arg(directory.path().join("secrets-authorities/cluster.pem"));
+            ctl.args(["--api", &format!("{scheme}://{name}:8432")]).output().expect("it starts")
+        };
+        tools::succeeded(name, health("https", "/metrics"));
+        assert!(String::from_utf8_lossy(&health("http", "/metrics").stderr).contains("requires https"), "{name}");
+        assert!(!String::from_utf8_lossy(&health("http", "/healthz").stderr).contains("requires https"), "{name}");
     }
+
+    // Other certificates replace the generated ones while the cluster runs.
+    let (own, made) = (directory.path().join("own"), trial::make(vec!["localhost".to_owned()]).expect("a valid name"));
+    std::fs::create_dir(&own).expect("the directory can be written");
+    let import = |part: &str, pem: &str| {
+        std::fs::write(own.join(format!("clients-{part}.pem")), pem).expect("the directory can be written");
+        let root = directory.path().join("roots/secrets");
+        let mut ctl = Command::new(binary());
+        ctl.args(["ctl", "secrets"]).arg(root.join("all-secrets")).arg("--distribute").arg(root.join("secrets"));
+        let hosts = &file["services"]["secrets"]["environment"];
+        ctl.envs(["ALLUVIUM_CLUSTER_HOSTS", "ALLUVIUM_STORE_HOSTS"].map(|name| (name, text(&hosts[name]))));
+        ctl.arg("--import").arg(&own).output().expect("it starts").status.success()
+    };
+    let second = writer().expect("there is one");
+    assert!(!import("authority", &made.authority) && !import("certificate", &made.certificate), "the key is missing");
+    assert!(import("key", &made.key));
+    assert_eq!(secret("clients-authority.pem"), made.authority);
+    wait("the new certificate", &|| psql(&second, "verify-full", "SELECT 1").status.success());
 }
 
 #[test]
@@ -225,7 +319,13 @@ fn every_container_gets_only_its_own_secrets() {
                 "secrets-postgres" => name.starts_with("compute") || name == "import",
                 "secrets-store-root" => name == "store",
                 "secrets-grafana" => name == "grafana",
-                "secrets-cluster" | "secrets-store" => text(&found["image"]) == "alluvium",
+                "secrets-clients" => name.starts_with("compute") || name == "control",
+                "secrets-store" => name == "bucket",
+                "secrets-store-pages" if name == "compactor" => true,
+                volume if let Some(tier) = volume.strip_prefix("secrets-store-") => {
+                    name.starts_with(tier) || name == "bucket"
+                }
+                "secrets-cluster" => text(&found["image"]) == "alluvium",
                 _ => continue,
             };
             assert!(is_own && mount.ends_with(":ro"), "{name} mounts {mount}");

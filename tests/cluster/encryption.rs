@@ -89,6 +89,6 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     };
     assert!(succeeded("HTTPS", health("https", &["--authority", &authority])).starts_with("ok"));
     assert!(!health("https", &[]).status.success(), "an unknown authority");
-    assert!(!health("http", &[]).status.success(), "HTTP");
+    assert!(health("http", &[]).status.success() && !health("http", &["/metrics"]).status.success(), "HTTP");
     control.stop();
 }

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -31,6 +32,7 @@ class Cluster:
             self.ports = {name: listener.getsockname()[1] for name, listener in listeners.items()}
         os.environ.update({f"ALLUVIUM_{name.upper()}_PORT": str(port) for name, port in self.ports.items()})
         os.environ.update(ALLUVIUM_IMAGE=images["alluvium"], PGHOST="127.0.0.1", PGUSER="postgres", PGCONNECT_TIMEOUT="10")
+        self.authority = engine.directory / "authority.pem"
         self.services = json.loads(self.compose("config", "--format", "json"))["services"]
 
     def compose(self, *arguments):
@@ -56,10 +58,15 @@ class Cluster:
         wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
 
     def read_token(self):
-        """Takes the API's present token, and returns all secrets as they are printed."""
+        """Takes the API's present token and CA certificate, and returns all secrets as they are printed."""
+        self.authority.write_text(self.secret("clients-authority.pem"))
         printed = self.compose("run", "--rm", "-T", "secrets")
         self.token = re.search(r"operator token +(\S+)", printed)[1]
         return printed
+
+    def secret(self, name):
+        """The text of a file in the volume `secrets`."""
+        return self.on_volume("secrets", f"cat /volume/{name}")
 
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
@@ -129,7 +136,7 @@ class Cluster:
 
     def health(self, service, path):
         """The body of an admin port's answer to a request without a token. Any status but 200 is a failure."""
-        return self.ctl("health", path, "--api", f"http://{service}:8432")
+        return self.ctl("health", path, "--api", f"https://{service}:8432", "--authority", "/secrets/cluster/authority.pem")
 
     def problem(self, service):
         """The reason that a service's /healthz gives, or None if it is healthy."""
@@ -148,10 +155,11 @@ class Cluster:
         return self.engine.call("run", *options, self.images["build"], "sh", "-c", script)
 
     def api(self, path, method="GET", body=None):
-        url, data = f"http://127.0.0.1:{self.ports['control']}/v1/{path}", body and json.dumps(body).encode()
+        url, data = f"https://127.0.0.1:{self.ports['control']}/v1/{path}", body and json.dumps(body).encode()
         request = urllib.request.Request(url, data, {"Authorization": f"Bearer {self.token}"}, method=method)
+        verified = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.authority))
         try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({}), verified).open(request, timeout=60) as answer:
                 return json.load(answer)
         except urllib.error.HTTPError as error:
             raise Failure(f"{method} {path}: {error.read().decode()}") from error

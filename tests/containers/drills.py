@@ -13,6 +13,7 @@ from .engine import Failure, program, run, succeeds, wait_for
 from .imports import move_in
 from .operations import drop_table, expect, rotation, upgrade
 from .restores import from_dev, restore, second_store, survivor
+from .security import accounts, eavesdropper
 
 COMPUTES = ["compute1", "compute2", "compute3", "compute4"]
 PAGE_SERVERS = ["pages1", "pages2"]
@@ -188,5 +189,5 @@ def full_disk(cluster, options):
 
 
 # Those that spoil the cluster come last, so that the others share one.
-ORDER = [image, admin_ports, branch, move_in, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, second_store, from_dev, survivor, backup, full_disk]
+ORDER = [image, admin_ports, accounts, eavesdropper, branch, move_in, kill_primary, kill_leader, load, upgrade, rotation, drop_table, lost_log, restore, second_store, from_dev, survivor, backup, full_disk]
 DRILLS = {drill.__name__.replace("_", "-"): drill for drill in ORDER}

@@ -143,7 +143,7 @@ def survivor(cluster, _):
     cluster.compose("rm", "--force", *lost)
     cluster.engine.call("volume", "rm", *(f"{cluster.engine.project}_{name}" for name in lost))
     cluster.compose("stop", kept)
-    cluster.compose("run", "--rm", "-T", "--no-deps", kept, "ctl", "disaster-recovery", "--survivor", "/data", "--yes")
+    cluster.ctl_alone("disaster-recovery", "--survivor", "/data", "--yes", options=[f"--volume={cluster.engine.project}_{kept}:/data"])
     cluster.compose("up", "--detach", "--no-build")
     try:
         wait_for("the restored database", lambda: cluster.api("clusters/main/archive")["timeline"] and cluster.sql("CREATE TABLE later ()") == "")

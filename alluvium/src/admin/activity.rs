@@ -53,7 +53,7 @@ pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<(Activit
     let mut nodes =
         instances.iter().filter(|instance| instance.branch_name == MAIN_NAME).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
-    let request = http::plain().get(format!("http://{}/v1/status", primary.node.admin_address));
+    let request = http::to_tier(secret, reqwest::Method::GET, &primary.node.admin_address, "/v1/status").ok()?;
     let (_, body) = http::send(request.bearer_auth(status_token(secret)), MAX_STATUS_BYTES).await.ok()?;
     let mut status: serde_json::Value = serde_json::from_slice(&body).ok()?;
     serde_json::from_value(status["activity"].take()).ok().zip(serde_json::from_value(status["reasons"].take()).ok())

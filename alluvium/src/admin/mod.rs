@@ -4,6 +4,7 @@ pub mod activity;
 pub mod advisor;
 pub mod console;
 pub mod flows;
+mod listener;
 mod listings;
 pub mod node_api;
 pub mod observed;
@@ -26,10 +27,10 @@ use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::config::WallClock;
 use alluvium_transport::secret::Secret;
 use axum::Router;
-use axum::serve::{Listener, ListenerExt};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
+pub use self::listener::Port;
 use crate::options::tokens;
 use crate::process::shell;
 
@@ -47,7 +48,7 @@ pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
     })))
 }
 
-/// The token with which one process reads another's status. Admin ports are not encrypted, so it is derived from the cluster
+/// The token with which one process reads another's status. Admin ports need not be encrypted, so it is derived from the cluster
 /// token and grants nothing else.
 pub fn status_token(secret: &Secret) -> String {
     derived_token(&secret.text())
@@ -82,22 +83,9 @@ pub fn api(
 }
 
 /// Serves the status routes and `routes` until the process ends. Without it the database goes on, unseen.
-pub fn serve(
-    listener: impl Listener<Addr = SocketAddr>,
-    metrics: Metrics,
-    tiers: impl StatusSource + 'static,
-    access: Access,
-    routes: Router,
-) {
+pub fn serve(port: Port, metrics: Metrics, tiers: impl StatusSource + 'static, access: Access, routes: Router) {
     tokio::spawn(alluvium_control::metrics::keep_up(metrics.clone()));
     let tiers: Arc<dyn StatusSource> = Arc::new(tiers);
     tokio::spawn(crate::admin::process_metrics::publish(tiers.clone()));
-    let router = alluvium_control::router(tiers, metrics, access).merge(routes);
-    // Axum gives handlers the peer's address only for a plain or a tapped listener.
-    let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
-    tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, router).await {
-            tracing::error!(%error, "the admin HTTP server has stopped");
-        }
-    });
+    port.serve(alluvium_control::router(tiers, metrics, access).merge(routes));
 }

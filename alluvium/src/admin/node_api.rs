@@ -1,6 +1,6 @@
 //! The route by which a control process asks a compute about sessions, tables and history, and its client.
 //!
-//! Admin ports are not encrypted. A request therefore carries no token, but an HMAC of its body under the cluster token: an
+//! Admin ports need not be encrypted. A request therefore carries no token, but an HMAC of its body under the cluster token: an
 //! eavesdropper cannot make up another question, and a repeated order to interrupt names a session that is gone or the same.
 
 use alluvium_control::admin::{Access, ErrorBody, Scope};
@@ -52,7 +52,7 @@ pub async fn ask(secret: &Secret, address: &str, question: &Question) -> Result<
         )
     };
     let body = serde_json::json!(question).to_string();
-    let request = http::plain().post(format!("http://{address}{PATH}"));
+    let request = http::to_tier(secret, reqwest::Method::POST, address, PATH).map_err(unavailable)?;
     let request = request.bearer_auth(signature(&secret.text(), body.as_bytes())).body(body);
     let (status, body) = http::send(request, MAX_ANSWER_BYTES).await.map_err(unavailable)?;
     let found: Value = serde_json::from_slice(&body).map_err(|_| unavailable("its response is not JSON".to_owned()))?;

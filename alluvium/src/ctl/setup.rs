@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::output::Output;
-use super::secrets::create;
+use super::secrets::{accounts, create};
 use crate::options::size;
 use crate::options::store::StoreArguments;
 
@@ -48,19 +48,41 @@ pub struct PrepareArguments {
     #[command(flatten)]
     store: StoreArguments,
 
+    /// The directory of `alluvium ctl secrets --distribute`. The store, which must be MinIO or a fork of it, gets an account for
+    /// each tier that has generated credentials there.
+    #[arg(long)]
+    accounts: Option<PathBuf>,
+
+    /// With --accounts or --policy: the backup store, which page servers may read.
+    #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
+    backup_to: Option<String>,
+
+    /// Only print the IAM policy that a tier needs.
+    #[arg(long, value_parser = accounts::TIERS, conflicts_with = "accounts")]
+    policy: Option<String>,
+
     /// How long to retry while the store cannot be used.
     #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
     wait: Duration,
 }
 
 /// Waits until the store can be used, as [`StoreArguments::open`] decides it. With a key, an empty store gets its key ring.
-pub async fn prepare_store(PrepareArguments { store, wait }: PrepareArguments, output: Output) -> Result<(), String> {
-    let begun = tokio::time::Instant::now();
+pub async fn prepare_store(arguments: PrepareArguments, output: Output) -> Result<(), String> {
+    let PrepareArguments { store, accounts, backup_to, policy, wait } = arguments;
+    if let Some(tier) = policy {
+        let policy = accounts::policy(&tier, &store.store, backup_to.as_deref())?;
+        output.show(&policy, |policy| println!("{policy:#}"));
+        return Ok(());
+    }
     store.s3.encryption.masters()?;
-    let prepare = async || match store.open().await?.key_ring() {
-        Some(ring) => ring.prepare().await.map(drop).map_err(|error| error.to_string()),
-        None => Ok(()),
+    let prepare = async || {
+        if let Some(ring) = store.open().await?.key_ring() {
+            ring.prepare().await.map_err(|error| error.to_string())?;
+        }
+        let Some(directory) = &accounts else { return Ok(()) };
+        accounts::create(&store, directory, backup_to.as_deref()).await
     };
+    let begun = tokio::time::Instant::now();
     while let Err(error) = prepare().await {
         if begun.elapsed() >= wait {
             return Err(error);

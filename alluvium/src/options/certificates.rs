@@ -1,16 +1,11 @@
 //! Certificates from files, which are read again when they change.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use alluvium_wire::{ClientAuthority, Tls};
 use clap::Args;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::timeout;
-use tokio_rustls::server::TlsStream;
+use tokio::sync::watch;
 
 /// The certificate that clients of a process are shown.
 #[derive(Args)]
@@ -56,65 +51,5 @@ impl TlsArguments {
         let (current, receiver) = watch::channel(load()?);
         super::reload::follow("tls", paths, move || load().map(|next| drop(current.send_replace(next))))?;
         Ok(Some(receiver))
-    }
-}
-
-/// Handshakes at a time; further callers wait to be accepted.
-const MAX_HANDSHAKES: usize = 64;
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// After an accept that failed: descriptors may have run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// An HTTPS port.
-pub struct TlsListener {
-    address: SocketAddr,
-    ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
-}
-
-impl TlsListener {
-    /// Takes callers at `listener`, each with the certificate of that moment.
-    pub fn new(listener: TcpListener, certificate: Certificate) -> std::io::Result<TlsListener> {
-        let address = listener.local_addr()?;
-        let (sender, ready) = mpsc::channel(1);
-        let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
-        tokio::spawn(async move {
-            while !sender.is_closed() {
-                let permit = handshakes.clone().acquire_owned().await.expect("never closed");
-                let (socket, from) = match listener.accept().await {
-                    Ok(accepted) => accepted,
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                        continue;
-                    }
-                };
-                let (sender, tls) = (sender.clone(), certificate.borrow().clone());
-                tokio::spawn(async move {
-                    let _permit = permit;
-                    match timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await {
-                        Ok(Ok(stream)) => drop(sender.send((stream, from)).await),
-                        Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
-                        Err(_) => tracing::debug!(%from, "a TLS handshake timed out"),
-                    }
-                });
-            }
-        });
-        Ok(TlsListener { address, ready })
-    }
-}
-
-impl axum::serve::Listener for TlsListener {
-    type Io = TlsStream<TcpStream>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        match self.ready.recv().await {
-            Some(accepted) => accepted,
-            None => std::future::pending().await,
-        }
-    }
-
-    fn local_addr(&self) -> std::io::Result<SocketAddr> {
-        Ok(self.address)
     }
 }

@@ -1,7 +1,7 @@
 //! Headings of the servers' options in `--help`. An option has the same heading in every role.
 
 /// Each heading with the beginnings of its options' names. The first match counts; other options stay under "Options".
-const HEADINGS: [(&str, &str); 12] = [
+const HEADINGS: [(&str, &str); 13] = [
     ("Connections", "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies"),
     ("Access rules and auditing", "hba- tls-client- max-failed- audit-"),
     ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls-"),

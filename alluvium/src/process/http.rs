@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use alluvium_transport::secret::Secret;
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, StatusCode};
+use reqwest::{Certificate, Client, ClientBuilder, Method, RequestBuilder, StatusCode};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -35,6 +36,13 @@ pub fn encrypted(authority: Option<&Path>) -> Result<Client, String> {
         builder = builder.tls_certs_only(certificates);
     }
     builder.build().map_err(cause)
+}
+
+/// A request to the admin port of a tier at `address`, with TLS if the cluster has it.
+pub fn to_tier(secret: &Secret, method: Method, address: &str, path: &str) -> Result<RequestBuilder, String> {
+    let Some(tls) = secret.tls() else { return Ok(plain().request(method, format!("http://{address}{path}"))) };
+    let client = builder().tls_backend_preconfigured(tls.admin_client()).build().map_err(cause)?;
+    Ok(client.request(method, format!("https://{address}{path}")))
 }
 
 /// Sends a request, and returns the response's status and its body of at most `max_bytes`.

@@ -87,7 +87,8 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     let directory = MemoryDirectory::new(log.clone(), log.clone());
     let agent = CacheAgent { directory: directory.clone(), name: name.clone(), record, node };
     let access = admin::tier_access(&cluster.secret, admin_address);
-    admin::serve(admin_listener, metrics, Tiers::without_compute(log), access, axum::Router::new());
+    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
+    admin::serve(admin_port, metrics, Tiers::without_compute(log), access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium cache node {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    cache  {address}");

@@ -36,6 +36,7 @@ pub async fn serve(
     let cluster = cluster.cluster()?;
     cluster.renew_certificates()?;
     let access = admin::tier_access(&cluster.secret, admin_address);
+    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
     let log = cluster.log()?;
     let store = store.open().await?;
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
@@ -57,7 +58,7 @@ pub async fn serve(
         running.spawn(worker.clone().run(slot, servers.clone(), stopped.clone()));
     }
     let tiers = Tiers::without_compute(log);
-    admin::serve(admin_listener, metrics, tiers, access, axum::Router::new());
+    admin::serve(admin_port, metrics, tiers, access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium compactor {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    name   {name}");

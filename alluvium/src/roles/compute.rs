@@ -245,6 +245,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let config = NodeConfig { compute, roles, takeover_after, drain_timeout, owns_process: true };
     let node = ComputeNode { host, clients, config, record: watch::Sender::new(record), served };
     let access = admin::tier_access(&remote.secret, admin_address);
+    let admin_port = admin::Port::of_tier(admin_listener, &remote.secret);
     let api = admin::api(CLUSTER, (log.clone(), log.clone()), pages.clone(), access.clone());
     let tiers = Tiers { served: node.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
     let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
@@ -259,7 +260,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         node.config.compute.clock.clone(),
     ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
-    admin::serve(admin_listener, metrics, tiers, access, routes.merge(alluvium_control::admin::router(api)));
+    admin::serve(admin_port, metrics, tiers, access, routes.merge(alluvium_control::admin::router(api)));
     tokio::select! {
         checked = async {
             remote.wait_for_log(&log).await;

@@ -14,7 +14,7 @@ use crate::admin::console::{ClusterTiers, Reach};
 use crate::admin::status::Tiers;
 use crate::options::archive::StoreOptions;
 use crate::options::backup::BackupArguments;
-use crate::options::certificates::{TlsArguments, TlsListener};
+use crate::options::certificates::TlsArguments;
 use crate::options::remote::ClusterArguments;
 use crate::process::server_log::say;
 use crate::process::shell;
@@ -107,17 +107,11 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         checked_address: arguments.check_write_address,
     };
     let (tiers, routes) = tiers.start(api, arguments.read_address);
-    let scheme = match arguments.tls.load(None, None)? {
-        None => {
-            admin::serve(listener, metrics, tiers, access, routes);
-            "http"
-        }
-        Some(certificate) => {
-            let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
-            admin::serve(listener, metrics, tiers, access, routes);
-            "https"
-        }
+    let (port, scheme) = match arguments.tls.load(None, None)? {
+        None => (admin::Port::Plain(listener), "http"),
+        Some(certificate) => (admin::Port::Public(listener, certificate), "https"),
     };
+    admin::serve(port, metrics, tiers, access, routes);
     tokio::select! {
         () = remote.wait_for_log(&log) => {}
         _ = stop.wait_for(Option::is_some) => return Ok(()),

@@ -146,6 +146,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let leader = RemoteLog::open(all).map(Arc::new).map_err(|error| format!("--peers: {error}"))?;
     crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
+    let admin_port = admin::Port::of_tier(admin_listener, &token);
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
     let config = MemberConfig {
         store,
@@ -166,7 +167,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     }
     tokio::spawn(log_zones::keep_published(node_id, zone.name().to_owned(), member.store().clone(), leader));
     let routes = readiness::of_log_node(member.store().clone(), credentials);
-    admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
+    admin::serve(admin_port, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;
     let others =
         if nodes > 1 { format!(" It serves once a majority of the {nodes} nodes is running.") } else { String::new() };

@@ -200,8 +200,9 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         ..Tiers::without_compute(log.clone())
     };
     let access = admin::tier_access(&cluster.secret, admin_address);
+    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
     let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
-    admin::serve(admin_listener, metrics, tiers, api.access.clone(), alluvium_control::admin::router(api));
+    admin::serve(admin_port, metrics, tiers, api.access.clone(), alluvium_control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium page server {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    pages  {address}");

@@ -93,9 +93,9 @@ impl Tls {
         self.connector.connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
-    /// Encrypts a connection that does not begin with Postgres' own question for it.
-    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<TlsStream<S>> {
-        self.acceptor.accept(stream).await
+    /// The acceptor for a connection that does not begin with Postgres' own question for TLS.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        self.acceptor.clone()
     }
 }
 

@@ -291,7 +291,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         checked_address: None,
     };
     let (tiers, routes) = tiers.start(api, replicas.reserved.map(shell::reachable));
-    admin::serve(admin_listener, metrics, tiers, access, routes);
+    admin::serve(admin::Port::Plain(admin_listener), metrics, tiers, access, routes);
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;

@@ -40,7 +40,7 @@ impl Protocol {
 }
 
 /// First byte of a connection that begins with a TLS handshake.
-pub(crate) const HANDSHAKE: u8 = 0x16;
+pub const HANDSHAKE: u8 = 0x16;
 
 /// A process's certificate and the authority that it trusts. Clones share them.
 #[derive(Clone)]
@@ -51,6 +51,8 @@ struct Configs {
     grpc: Arc<ClientConfig>,
     frames: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
+    /// For HTTP/1.1, without client certificates.
+    admin: Arc<ServerConfig>,
 }
 
 /// Without the key.
@@ -89,6 +91,10 @@ impl Configs {
             .with_single_cert(chain.clone(), key.clone_key())
             .map_err(cannot)?;
         server.alpn_protocols = vec![Protocol::Grpc.name().to_vec(), Protocol::Frames.name().to_vec()];
+        let admin = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key.clone_key()))
+            .map_err(cannot)?;
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(cannot)?
@@ -101,7 +107,7 @@ impl Configs {
             Arc::new(client)
         };
         let (grpc, frames) = (speaking(Protocol::Grpc), speaking(Protocol::Frames));
-        Ok(Configs { grpc, frames, server: Arc::new(server) })
+        Ok(Configs { grpc, frames, server: Arc::new(server), admin: Arc::new(admin) })
     }
 }
 
@@ -127,6 +133,18 @@ impl Tls {
         let name = ServerName::try_from(host.to_owned()).map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
         let (socket, session) = TlsConnector::from(config).connect(name, socket).await?.into_inner();
         Ok(TierStream::encrypted(socket, session.into()))
+    }
+
+    /// The server's side of an admin port. Its callers show tokens, not certificates.
+    pub fn admin_acceptor(&self) -> TlsAcceptor {
+        self.0.read().admin.clone().into()
+    }
+
+    /// The client's side of an admin port.
+    pub fn admin_client(&self) -> ClientConfig {
+        let mut config = ClientConfig::clone(&self.0.read().grpc);
+        config.alpn_protocols.clear();
+        config
     }
 
     /// The called side.

@@ -1,11 +1,15 @@
 //! `alluvium ctl secrets` and `alluvium ctl rotate-tokens`: the passwords and tokens of a cluster, as files in one directory.
 //!
 //! With `--distribute`, each file is also copied into a directory for its kind of secret, which containers can mount separately.
+//! Such a cluster also gets certificates, and store credentials for each tier.
 
-use std::collections::BTreeSet;
+pub(super) mod accounts;
+mod certificates;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,14 +30,24 @@ const NEXT_TOKEN: &str = "cluster-token.next";
 const API_TOKENS: &str = "tokens";
 /// The API tokens that these commands manage, by scope. Other lines of [`API_TOKENS`] stay as they are.
 const MANAGED: [(&str, &str); 2] = [("operate", "operator-token"), ("read", "reader-token")];
-/// The directories of `--distribute`, and their files.
-const AUDIENCES: [(&str, &[&str]); 6] = [
-    ("cluster", &[CLUSTER_TOKEN]),
-    ("store", &["s3-credentials"]),
-    ("postgres", &["postgres-password"]),
-    ("api", &[API_TOKENS]),
-    ("store-root", &["s3-user", "s3-password"]),
-    ("grafana", &["grafana-password"]),
+/// The credentials with which the store is prepared. A tier without a file of its own uses them too.
+const STORE_CREDENTIALS: &str = "s3-credentials";
+/// The directories of `--distribute` besides those of [`accounts::TIERS`], and their files: `NAME`, or `COPY=NAME`.
+const AUDIENCES: [(&str, &str); 8] = [
+    (
+        "cluster",
+        "cluster-token authority.pem=cluster-authority.pem certificate.pem=cluster-certificate.pem key.pem=cluster-key.pem",
+    ),
+    ("clients", "authority.pem=clients-authority.pem certificate.pem=clients-certificate.pem key.pem=clients-key.pem"),
+    ("store", "s3-credentials authority.pem=store-authority.pem"),
+    ("postgres", "postgres-password"),
+    ("api", API_TOKENS),
+    (
+        "store-root",
+        "s3-user s3-password public.crt=store-certificate.pem private.key=store-key.pem CAs/store.crt=store-authority.pem",
+    ),
+    ("grafana", "grafana-password"),
+    ("authorities", "cluster.pem=cluster-authority.pem clients.pem=clients-authority.pem"),
 ];
 /// The secrets that people need: the file, the field of the JSON output, and the label of the text output.
 const SHOWN: [(&str, &str, &str); 4] = [
@@ -50,7 +64,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 struct Files {
     /// Directory with all secrets of the cluster.
     directory: PathBuf,
-    /// Also copy the files into subdirectories of this one, one for each kind of secret: cluster, store, postgres, api, store-root, grafana.
+    /// Also copy the files into subdirectories of this one, one for each kind of secret. Certificates, and store
+    /// credentials for each tier, are then made too.
     #[arg(long, env = "ALLUVIUM_DISTRIBUTE_SECRETS")]
     distribute: Option<PathBuf>,
 }
@@ -66,6 +81,12 @@ pub struct SecretsArguments {
     /// Secret key of that store.
     #[arg(long, env = "ALLUVIUM_STORE_SECRET_KEY", hide_env_values = true, requires = "store_access_key")]
     store_secret_key: Option<String>,
+    #[command(flatten)]
+    certificates: certificates::CertificateArguments,
+    /// Directory with files that replace generated ones: KIND-authority.pem, KIND-certificate.pem and KIND-key.pem for the kinds
+    /// clients, cluster and store, and s3-credentials-TIER for the tiers log, pages, compute and control.
+    #[arg(long, requires = "distribute")]
+    import: Option<PathBuf>,
     /// Print no passwords or tokens.
     #[arg(long)]
     quiet: bool,
@@ -137,14 +158,51 @@ impl Files {
 
     fn distribute(&self) -> Result<(), String> {
         let Some(root) = &self.distribute else { return Ok(()) };
+        let copy = |audience: &str, copy: &str, name: &str| {
+            let path = root.join(audience).join(copy);
+            let failed = |error| format!("{}: {error}", path.display());
+            std::fs::create_dir_all(path.parent().expect("it is below the root")).map_err(failed)?;
+            replace(&path, &self.read(name)?)?;
+            // Containers of other users verify certificates too.
+            let mode = if name.ends_with("authority.pem") { 0o644 } else { 0o600 };
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).map_err(failed)
+        };
         for (audience, names) in AUDIENCES {
-            let directory = root.join(audience);
-            std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-            for name in names {
-                replace(&directory.join(name), &self.read(name)?)?;
+            for name in names.split(' ') {
+                let (target, name) = name.split_once('=').unwrap_or((name, name));
+                copy(audience, target, name)?;
             }
         }
+        for tier in accounts::TIERS {
+            let (audience, own) = (format!("store-{tier}"), accounts::file_name(tier));
+            copy(&audience, STORE_CREDENTIALS, if self.has(&own) { &own } else { STORE_CREDENTIALS })?;
+            copy(&audience, "authority.pem", "store-authority.pem")?;
+        }
         Ok(())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.directory.join(name).exists()
+    }
+
+    fn remove(&self, name: &str) -> Result<(), String> {
+        std::fs::remove_file(self.directory.join(name)).map_err(|error| format!("{name}: {error}"))
+    }
+
+    /// Takes over the files of a directory. Nothing changes unless all of them are known and can be used.
+    fn import(&self, directory: &Path) -> Result<(), String> {
+        let failed = |error| format!("{}: {error}", directory.display());
+        let mut given = BTreeMap::new();
+        for entry in std::fs::read_dir(directory).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            given.insert(entry.file_name().to_string_lossy().into_owned(), tokens::read(&entry.path())?);
+        }
+        let mut checked = certificates::take_imported(&mut given)?;
+        checked.extend(accounts::take_imported(&mut given)?);
+        if let Some(unknown) = given.keys().next() {
+            return Err(format!("--import: {unknown} is not the name of a secret; see --help"));
+        }
+        checked.iter().try_for_each(|(name, text)| self.write(name, text))
     }
 
     /// Prints these files' secrets.
@@ -199,7 +257,7 @@ impl Files {
         self.write(CLUSTER_TOKEN, &tokens::cluster_token_text(&tokens))?;
         self.distribute()?;
         if step == Step::Drop {
-            std::fs::remove_file(self.directory.join(NEXT_TOKEN)).map_err(|error| format!("{NEXT_TOKEN}: {error}"))?;
+            self.remove(NEXT_TOKEN)?;
         }
         Ok(())
     }
@@ -214,11 +272,17 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
     files.kept("grafana-password", random_text)?;
     let user = files.kept("s3-user", || "alluvium".to_owned())?;
     let secret = files.kept("s3-password", random_text)?;
-    let credentials =
-        |key: &str, secret: &str| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n");
-    files.kept("s3-credentials", || credentials(&user, &secret))?;
+    let of_root = accounts::credentials_text(&user, &secret);
+    files.kept(STORE_CREDENTIALS, || of_root.clone())?;
     if let (Some(key), Some(secret)) = (&arguments.store_access_key, &arguments.store_secret_key) {
-        files.write("s3-credentials", &credentials(key, secret))?;
+        files.write(STORE_CREDENTIALS, &accounts::credentials_text(key, secret))?;
+    }
+    if let Some(directory) = &arguments.import {
+        files.import(directory)?;
+    }
+    if files.distribute.is_some() {
+        arguments.certificates.issue(files)?;
+        accounts::generate(files, files.read(STORE_CREDENTIALS)? == of_root)?;
     }
     let mut lines = String::new();
     for (scope, name) in MANAGED {
