@@ -12,7 +12,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     cargo build --profile "$PROFILE" --locked --bin alluvium && cp "target/$PROFILE/alluvium" /alluvium
 RUN mkdir -p /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
     /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/authorities /mounts/secrets/store-log \
-    /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control \
+    /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control /mounts/secrets/encryption \
     /mounts/secrets/postgres /mounts/secrets/api /mounts/secrets/store-root /mounts/secrets/grafana && cp /alluvium /image/ \
     && ldd /alluvium | grep -o '/[^ ]*' | xargs -I{} cp --parents -L {} /image/ \
     && cp /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ \

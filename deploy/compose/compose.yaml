@@ -2,7 +2,7 @@
 # they find, the admin API, and one address for writes and one for reads. All of it is reached from this machine only.
 #
 #     docker compose -f deploy/compose/compose.yaml up --build -d
-#     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords
+#     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords and the encryption key
 #
 # The volume `secrets` has all secrets, and only the two services of that name mount it. The others get copies of those that they need.
 # It includes certificates, with which all traffic but health checks is encrypted. `access/pg_hba.conf` has the access rules.
@@ -39,6 +39,7 @@ x-alluvium: &alluvium
     ALLUVIUM_TLS_CLIENT_AUTHORITY:
     ALLUVIUM_TLS_CLIENT_CRL:
     ALLUVIUM_AUDIT_DIR: /audit
+    ALLUVIUM_ENCRYPTION_KEY_FILE: /secrets/encryption/encryption-key
     ALLUVIUM_LOG_SERVICE: log1:6300,log2:6300,log3:6300
     ALLUVIUM_PEERS: 1=log1:6300,2=log2:6300,3=log3:6300
     ALLUVIUM_STORE: ${ALLUVIUM_STORE:-s3://alluvium/database}
@@ -64,6 +65,7 @@ x-alluvium: &alluvium
 x-secrets:
   - &cluster secrets-cluster:/secrets/cluster:ro
   - &clients secrets-clients:/secrets/clients:ro
+  - &encryption secrets-encryption:/secrets/encryption:ro
   - &store-log secrets-store-log:/secrets/store:ro
   - &store-pages secrets-store-pages:/secrets/store:ro
   - &store-compute secrets-store-compute:/secrets/store:ro
@@ -91,6 +93,7 @@ services:
       - secrets:/all-secrets
       - secrets-cluster:/secrets/cluster
       - secrets-clients:/secrets/clients
+      - secrets-encryption:/secrets/encryption
       - secrets-authorities:/secrets/authorities
       - secrets-store:/secrets/store
       - secrets-store-log:/secrets/store-log
@@ -142,31 +145,32 @@ services:
     command: ctl prepare-store --wait 2min --accounts /secrets
     environment: {<<: *environment, ALLUVIUM_LOG: error}
     volumes:
+      - *encryption
       - secrets-store:/secrets/store:ro
       - secrets-store-log:/secrets/store-log:ro
       - secrets-store-pages:/secrets/store-pages:ro
       - secrets-store-compute:/secrets/store-compute:ro
       - secrets-store-control:/secrets/store-control:ro
 
-  log1: {<<: *alluvium, command: "logstore --node-id 1 --zone a --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store-log]}
-  log2: {<<: *alluvium, command: "logstore --node-id 2 --zone b --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store-log]}
-  log3: {<<: *alluvium, command: "logstore --node-id 3 --zone c --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store-log]}
+  log1: {<<: *alluvium, command: "logstore --node-id 1 --zone a --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log1:/data", *cluster, *store-log, *encryption]}
+  log2: {<<: *alluvium, command: "logstore --node-id 2 --zone b --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log2:/data", *cluster, *store-log, *encryption]}
+  log3: {<<: *alluvium, command: "logstore --node-id 3 --zone c --listen 0.0.0.0:6300 --data-dir /data", volumes: ["log3:/data", *cluster, *store-log, *encryption]}
 
-  pages1: {<<: *alluvium, command: "pageserver --id pages1 --zone a --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store-pages]}
-  pages2: {<<: *alluvium, command: "pageserver --id pages2 --zone b --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store-pages]}
-  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store-pages]}
+  pages1: {<<: *alluvium, command: "pageserver --id pages1 --zone a --listen 0.0.0.0:6400 --advertise pages1:6400 --data-dir /data --memory 512MiB", volumes: ["pages1:/data", *cluster, *store-pages, *encryption]}
+  pages2: {<<: *alluvium, command: "pageserver --id pages2 --zone b --listen 0.0.0.0:6400 --advertise pages2:6400 --data-dir /data --memory 512MiB", volumes: ["pages2:/data", *cluster, *store-pages, *encryption]}
+  compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store-pages, *encryption]}
   cache1: {<<: *alluvium, profiles: [cache], command: "cache --id cache1 --listen 0.0.0.0:6600 --advertise cache1:6600 --admin-listen 0.0.0.0:8432 --memory 512MiB", volumes: [*cluster]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "audit1:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "audit2:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "audit3:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "audit4:/audit", *cluster, *clients, *store-compute, *postgres, *access]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "audit1:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "audit2:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "audit3:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "audit4:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
 
   control:
     <<: *alluvium
     command: control --listen 0.0.0.0:8430 --tokens /secrets/api/tokens
     healthcheck: {test: [CMD, /alluvium, ctl, health, --api, "http://127.0.0.1:8430"]}
-    volumes: [*cluster, *clients, "secrets-store-control:/secrets/store:ro", "secrets-api:/secrets/api:ro"]
+    volumes: [*cluster, *clients, "secrets-store-control:/secrets/store:ro", *encryption, "secrets-api:/secrets/api:ro"]
     environment:
       <<: *environment
       ALLUVIUM_CHECK_WRITE_ADDRESS: balancer:5432
@@ -201,5 +205,5 @@ services:
 
 volumes: {secrets: , secrets-cluster: , secrets-store: , secrets-postgres: , secrets-api: , secrets-store-root: , secrets-grafana: ,
   secrets-clients: , secrets-authorities: , secrets-store-log: , secrets-store-pages: , secrets-store-compute: , secrets-store-control: ,
-  audit1: , audit2: , audit3: , audit4: ,
+  secrets-encryption: , audit1: , audit2: , audit3: , audit4: ,
   store: , log1: , log2: , log3: , pages1: , pages2: , compute1: , compute2: , compute3: , compute4: , prometheus: }

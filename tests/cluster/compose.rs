@@ -320,6 +320,7 @@ fn every_container_gets_only_its_own_secrets() {
                 "secrets-store-root" => name == "store",
                 "secrets-grafana" => name == "grafana",
                 "secrets-clients" => name.starts_with("compute") || name == "control",
+                "secrets-encryption" => text(&found["image"]) == "alluvium" && !name.starts_with("cache"),
                 "secrets-store" => name == "bucket",
                 "secrets-store-pages" if name == "compactor" => true,
                 volume if let Some(tier) = volume.strip_prefix("secrets-store-") => {

@@ -91,9 +91,14 @@ class Cluster:
         self.compose("down", "--volumes", "--timeout", "0")
 
     def remove_volumes(self):
-        """Deletes every volume of a cluster that is down, but the store's."""
+        """Deletes every volume of a cluster that is down, but the store's. The operator has kept a copy of the encryption key."""
+        own = self.engine.directory / "own"
+        own.mkdir(exist_ok=True)
+        (own / "encryption-key").write_text(self.secret("encryption-key"))
+        run("chmod", "-R", "a+rX", own)
         volumes, project = self.engine.call("volume", "ls", "--quiet").split(), self.engine.project
         self.engine.call("volume", "rm", *(name for name in volumes if name.startswith(f"{project}_") and name != f"{project}_store"))
+        self.ctl_alone("secrets", "/all-secrets", "--import", "/own", "--quiet", options=[f"--volume={own}:/own:ro"], service="secrets")
 
     @contextlib.contextmanager
     def balancer_with(self, old, new):

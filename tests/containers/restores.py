@@ -86,7 +86,7 @@ def from_dev(cluster, options):
         ballast.fill(cluster, options.size)
         engine.call("stop", "--time=120", name)
         cluster.compose("up", "--detach", "--no-build", "store", "bucket")
-        said = cluster.ctl_alone("disaster-recovery", "--yes", "--from-dev", "/data", options=[f"--volume={name}:/data"])
+        said = cluster.ctl_alone("disaster-recovery", "--yes", "--from-dev", "/data", "--from-unencrypted", options=[f"--volume={name}:/data"])
     finally:
         succeeds(engine.name, "rm", "--force", name)
         succeeds(engine.name, "volume", "rm", name)

@@ -52,7 +52,7 @@ class Capture:
 
 
 def eavesdropper(cluster, _):
-    """No row, password or token is in the traffic of writes, spills, the console, a restart and a backup."""
+    """No row is in the traffic, the volumes or the buckets after writes, spills, the console, a restart and a backup."""
     cluster.start()
     marker, canary = secrets.token_hex(12), secrets.token_hex(12)
     texts = {"a row": marker, "the canary": canary, "the API's token": cluster.token, "a request to the store": "AWS4-HMAC-SHA256"}
@@ -81,7 +81,14 @@ def eavesdropper(cluster, _):
         wait_for("the canary in the capture", lambda: "the canary" in capture.found)
     expect(capture.found == {"the canary"}, f"the traffic has {', '.join(sorted(capture.found))}")
     expect(not capture.dropped, f"{capture.dropped} packets were not captured")
-    return f"{capture.bytes >> 20} MiB of packets have no row, password or token"
+
+    project = f"{cluster.engine.project}_"
+    volumes = [name.removeprefix(project) for name in cluster.engine.call("volume", "ls", "--quiet").split() if name.startswith(project)]
+    cluster.on_volume("store", f"echo {canary} > /volume/canary")
+    found = {name: cluster.on_volume(name, f"grep -rlF -e {marker} -e {canary} /volume; true") for name in volumes}
+    cluster.on_volume("store", "rm /volume/canary")
+    expect((found := {name: files for name, files in found.items() if files}) == {"store": "/volume/canary"}, f"the search finds {found}")
+    return f"no row, password or token in {capture.bytes >> 20} MiB of packets, and no row in {len(volumes)} volumes"
 
 
 def store_request(cluster, tier, method, path):

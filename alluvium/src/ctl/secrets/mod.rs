@@ -1,7 +1,7 @@
 //! `alluvium ctl secrets` and `alluvium ctl rotate-tokens`: the passwords and tokens of a cluster, as files in one directory.
 //!
 //! With `--distribute`, each file is also copied into a directory for its kind of secret, which containers can mount separately.
-//! Such a cluster also gets certificates, and store credentials for each tier.
+//! Such a cluster also gets certificates, an encryption key, and store credentials for each tier.
 
 pub(super) mod accounts;
 mod certificates;
@@ -32,8 +32,10 @@ const API_TOKENS: &str = "tokens";
 const MANAGED: [(&str, &str); 2] = [("operate", "operator-token"), ("read", "reader-token")];
 /// The credentials with which the store is prepared. A tier without a file of its own uses them too.
 const STORE_CREDENTIALS: &str = "s3-credentials";
+/// The master key of encryption at rest.
+const ENCRYPTION_KEY: &str = "encryption-key";
 /// The directories of `--distribute` besides those of [`accounts::TIERS`], and their files: `NAME`, or `COPY=NAME`.
-const AUDIENCES: [(&str, &str); 8] = [
+const AUDIENCES: [(&str, &str); 9] = [
     (
         "cluster",
         "cluster-token authority.pem=cluster-authority.pem certificate.pem=cluster-certificate.pem key.pem=cluster-key.pem",
@@ -42,6 +44,7 @@ const AUDIENCES: [(&str, &str); 8] = [
     ("store", "s3-credentials authority.pem=store-authority.pem"),
     ("postgres", "postgres-password"),
     ("api", API_TOKENS),
+    ("encryption", ENCRYPTION_KEY),
     (
         "store-root",
         "s3-user s3-password public.crt=store-certificate.pem private.key=store-key.pem CAs/store.crt=store-authority.pem",
@@ -50,11 +53,12 @@ const AUDIENCES: [(&str, &str); 8] = [
     ("authorities", "cluster.pem=cluster-authority.pem clients.pem=clients-authority.pem"),
 ];
 /// The secrets that people need: the file, the field of the JSON output, and the label of the text output.
-const SHOWN: [(&str, &str, &str); 4] = [
+const SHOWN: [(&str, &str, &str); 5] = [
     ("postgres-password", "postgresPassword", "password of the role postgres"),
     ("operator-token", "operatorToken", "admin API, operator token"),
     ("reader-token", "readerToken", "admin API, read-only token"),
     ("grafana-password", "grafanaPassword", "password of Grafana's admin"),
+    (ENCRYPTION_KEY, "encryptionKey", "encryption key; keep a copy"),
 ];
 /// Limit for all processes to follow one step of a rotation.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,8 +68,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 struct Files {
     /// Directory with all secrets of the cluster.
     directory: PathBuf,
-    /// Also copy the files into subdirectories of this one, one for each kind of secret. Certificates, and store
-    /// credentials for each tier, are then made too.
+    /// Also copy the files into subdirectories of this one, one for each kind of secret. Certificates, an encryption
+    /// key, and store credentials for each tier, are then made too.
     #[arg(long, env = "ALLUVIUM_DISTRIBUTE_SECRETS")]
     distribute: Option<PathBuf>,
 }
@@ -84,7 +88,7 @@ pub struct SecretsArguments {
     #[command(flatten)]
     certificates: certificates::CertificateArguments,
     /// Directory with files that replace generated ones: KIND-authority.pem, KIND-certificate.pem and KIND-key.pem for the kinds
-    /// clients, cluster and store, and s3-credentials-TIER for the tiers log, pages, compute and control.
+    /// clients, cluster and store, s3-credentials-TIER for the tiers log, pages, compute and control, and encryption-key.
     #[arg(long, requires = "distribute")]
     import: Option<PathBuf>,
     /// Print no passwords or tokens.
@@ -199,6 +203,18 @@ impl Files {
         }
         let mut checked = certificates::take_imported(&mut given)?;
         checked.extend(accounts::take_imported(&mut given)?);
+        if let Some((name, keys)) = given.remove_entry(ENCRYPTION_KEY) {
+            let is_key = |word: &str| word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if keys.trim().is_empty() || !keys.split_whitespace().all(is_key) {
+                return Err(format!("--import: each line of {name} must have 64 hexadecimal digits"));
+            }
+            // It may be the only copy of a key that is still needed.
+            if self.has(&name) {
+                let replaced = self.read(&name)?;
+                checked.push((format!("{name}-replaced-{}", fingerprint(&replaced)), replaced));
+            }
+            checked.push((name, keys));
+        }
         if let Some(unknown) = given.keys().next() {
             return Err(format!("--import: {unknown} is not the name of a secret; see --help"));
         }
@@ -208,7 +224,7 @@ impl Files {
     /// Prints these files' secrets.
     fn show(&self, names: &[&str], output: Output) -> Result<(), String> {
         let (mut secrets, mut lines) = (json!({}), String::new());
-        for (name, field, label) in SHOWN.iter().filter(|(name, ..)| names.contains(name)) {
+        for (name, field, label) in SHOWN.iter().filter(|(name, ..)| names.contains(name) && self.has(name)) {
             secrets[field] = self.read(name)?.into();
             lines += &format!("{label:<32} {}\n", text(&secrets, field));
         }
@@ -282,6 +298,7 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
     }
     if files.distribute.is_some() {
         arguments.certificates.issue(files)?;
+        files.kept(ENCRYPTION_KEY, || sha256(&(random_text() + &random_text())))?;
         accounts::generate(files, files.read(STORE_CREDENTIALS)? == of_root)?;
     }
     let mut lines = String::new();
