@@ -9,7 +9,7 @@ use alluvium_types::functions::extensions::{
 use serde::{Deserialize, Serialize};
 
 use super::security::acl::Securable;
-use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID, class};
+use super::{Catalog, Extension, Grant, Oid, PG_CATALOG_OID};
 
 /// A schema, relation, type or function that the script of an extension has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -20,18 +20,6 @@ pub struct ExtensionMember {
     pub initial_privileges: Vec<Grant>,
     /// Whether dumps have its rows or its position.
     pub is_dumped: bool,
-}
-
-impl ExtensionMember {
-    /// The system catalog that lists it.
-    pub(crate) fn class(&self) -> Oid {
-        match self.kind {
-            Securable::Schema => class::SCHEMA,
-            Securable::Function => class::FUNCTION,
-            Securable::Type => class::TYPE,
-            _ => class::RELATION,
-        }
-    }
 }
 
 impl Extension {

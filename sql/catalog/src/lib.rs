@@ -93,6 +93,7 @@ pub use routines::function::{
 };
 pub use routines::operator::{Cast, CastMethod, Operator, OperatorHints};
 pub use routines::routine::VisibleFunctions;
+pub use security::built_in::BuiltInAcl;
 pub use security::policy::{Policy, PolicyCommand, RowSecurity};
 pub use security::predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
@@ -171,6 +172,8 @@ pub mod class {
     pub const CONSTRAINT: Oid = 2606;
     /// `pg_largeobject`
     pub const LARGE_OBJECT: Oid = 2613;
+    /// `pg_language`
+    pub const LANGUAGE: Oid = 2612;
     /// `pg_namespace`
     pub const SCHEMA: Oid = 2615;
 }

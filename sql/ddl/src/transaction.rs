@@ -466,7 +466,11 @@ impl<'a> DdlTransaction<'a> {
 
     /// The type that a type name means, locked against being dropped.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
-        existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).or_else(|error| {
+        let built_in = existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog));
+        if let Ok(found) = built_in {
+            self.require_type_usage(found)?;
+        }
+        built_in.or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
             self.require_type_usage(found)?;
@@ -478,9 +482,13 @@ impl<'a> DdlTransaction<'a> {
 
     /// 42501 unless the role may use a type in the definition of an object.
     pub fn require_type_usage(&self, data_type: DataType) -> Result<()> {
+        let (role, element) = (self.context.role, DataType { array: false, ..data_type });
         match self.catalog.custom_type(data_type.custom) {
-            Some(custom) if !self.catalog.may_use_type(self.context.role, custom) => {
+            Some(custom) if !self.catalog.may_use_type(role, custom) => {
                 Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)))
+            }
+            None if !self.catalog.has_built_in_privilege(role, Securable::Type, element.oid(), Privilege::Usage) => {
+                Err(alluvium_catalog::denied("type", &element.bare().name(self.context.eval)))
             }
             _ => Ok(()),
         }

@@ -115,10 +115,7 @@ impl SessionFunctions for SessionContext {
             ))),
             (F::CurrentQuery, []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
             (F::PgStatStatementsReset, ids) => {
-                if !self.server.is_superuser(&self.role_name(self.role())?)? {
-                    let message = "permission denied for function pg_stat_statements_reset";
-                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-                }
+                self.catalog()?.require_built_in_call(self.role(), function.name(), ids.len())?;
                 let id = |at: usize| match ids.get(at) {
                     Some(Datum::Oid(oid)) => i64::from(*oid),
                     Some(Datum::Int8(id)) => *id,

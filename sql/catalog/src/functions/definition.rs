@@ -268,7 +268,7 @@ impl Deparser<'_> {
 impl Catalog {
     /// Privileges as `aclitem`s: `bob=r/postgres`; `None`: the defaults.
     pub fn acl(&self, relation: &Relation) -> Option<Vec<String>> {
-        self.acl_items(relation.securable(), relation.owner(), relation.privileges(), None)
+        self.acl_items(relation.securable(), relation.owner(), self.privileges_on(relation), None)
     }
 
     /// The same of any object, or of one column.

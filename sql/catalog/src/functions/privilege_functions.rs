@@ -10,17 +10,8 @@ use alluvium_types::{DataType, Datum, text};
 use super::information_functions::Call;
 use crate::persistence::large_object::Metadata;
 use crate::security::acl::{Acl, Privileges, Securable};
-use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
+use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_noun_and_name};
 use crate::{Catalog, Database, Grant, Oid, Privilege, Relation};
-
-/// Built-in functions that PUBLIC may not execute.
-const RESTRICTED_FUNCTIONS: &[&str] = &[
-    "pg_reload_conf",
-    "pg_stat_reset",
-    "pg_stat_reset_shared",
-    "pg_stat_reset_single_table_counters",
-    "pg_stat_statements_reset",
-];
 
 /// One privilege of a list such as `SELECT, INSERT WITH GRANT OPTION`.
 struct Asked {
@@ -92,7 +83,7 @@ impl Call<'_> {
         Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
     }
 
-    /// The same for functions, types, languages and tablespaces. Only user-defined ones can lose their default privileges.
+    /// The same for functions, types, languages and tablespaces.
     pub(crate) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
@@ -108,49 +99,41 @@ impl Call<'_> {
                 Err(SqlError::internal(format!("{object:?} is not an OID")))
             }
         };
-        // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
-        let (privilege, is_public) = match function {
+        let catalog = self.catalog;
+        let built_in = |kind: Securable, oid: Oid| (BOOTSTRAP_ROLE_OID, catalog.built_in_privileges(kind, oid));
+        // The object's owner and list; `None` if there is no such object.
+        let (kind, found) = match function {
             F::HasFunctionPrivilege => {
-                let oid = oid_as(DataType::REGPROCEDURE)?;
-                if let Some(found) = self.catalog.function(oid) {
-                    let (catalog, kind) = (self.catalog, Securable::Function);
-                    let has = |asked: &Asked| match asked.with_option {
-                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
-                        false => catalog.may_execute(role, found),
-                    };
-                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
-                }
-                let name = function_name(oid);
-                ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
+                let (kind, oid) = (Securable::Function, oid_as(DataType::REGPROCEDURE)?);
+                let defined = catalog.function(oid).map(|found| (found.owner, found.privileges.as_slice()));
+                (kind, defined.or_else(|| function_noun_and_name(oid).map(|_| built_in(kind, oid))))
             }
             F::HasTypePrivilege => {
-                let oid = oid_as(DataType::REGTYPE)?;
-                if let Some(found) =
-                    text::type_of_oid(oid, context).and_then(|found| self.catalog.custom_type(found.custom))
-                {
-                    let (catalog, kind) = (self.catalog, Securable::Type);
-                    let has = |asked: &Asked| match asked.with_option {
-                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
-                        false => catalog.may_use_type(role, found),
-                    };
-                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
-                }
-                ("USAGE", is_type(oid, context).then_some(true))
+                let (kind, oid) = (Securable::Type, oid_as(DataType::REGTYPE)?);
+                let data_type = text::type_of_oid(oid, context);
+                let defined = data_type.and_then(|found| catalog.custom_type(found.custom));
+                let defined = defined.map(|found| (found.owner, found.privileges.as_slice()));
+                let element = data_type.map_or(oid, |found| DataType { array: false, ..found }.oid());
+                (kind, defined.or_else(|| is_type(oid, context).then(|| built_in(kind, element))))
             }
             F::HasLanguagePrivilege => {
-                ("USAGE", listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?.map(|_| true))
+                let oid = listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?;
+                (Securable::Language, oid.map(|oid| built_in(Securable::Language, oid)))
             }
-            _ => ("CREATE", listed_oid("tablespace", &TABLESPACES, object)?.map(|_| false)),
+            _ => {
+                let found = listed_oid("tablespace", &TABLESPACES, object)?;
+                if let Some((word, _)) = privileges.split(',').map(split_option).find(|(word, _)| word != "CREATE") {
+                    return Err(unrecognized(&word));
+                }
+                return Ok(found.map_or(Datum::Null, |_| Datum::Bool(catalog.acts_as(role, BOOTSTRAP_ROLE_OID))));
+            }
         };
-        let mut needs_option = true;
-        for (word, with_option) in privileges.split(',').map(split_option) {
-            if word != privilege {
-                return Err(unrecognized(&word));
-            }
-            needs_option &= with_option;
-        }
-        Ok(is_public.map_or(Datum::Null, |is_public| {
-            Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID))
+        let asked = asked(kind, privileges)?;
+        Ok(found.map_or(Datum::Null, |(owner, stored)| {
+            Datum::Bool(asked.iter().any(|asked| match asked.with_option {
+                true => catalog.has_option(role, kind, owner, stored, asked),
+                false => catalog.allows(role, kind, owner, stored, asked.privilege),
+            }))
         }))
     }
 
@@ -183,7 +166,10 @@ impl Call<'_> {
         };
         let has = |asked: &Asked| match self.catalog.schema(oid).filter(|_| asked.with_option) {
             Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, &schema.privileges, asked),
-            None if asked.with_option => self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID),
+            None if asked.with_option => {
+                let stored = self.catalog.built_in_privileges(Securable::Schema, oid);
+                self.catalog.has_option(role, Securable::Schema, BOOTSTRAP_ROLE_OID, stored, asked)
+            }
             None => self.catalog.has_schema_privilege(role, oid, asked.privilege),
         };
         Ok(Some(asked.iter().any(has)))
@@ -230,7 +216,7 @@ impl Catalog {
             (false, None) => self.has_privilege(role, relation.oid(), asked.privilege),
             (false, Some(column)) => self.has_column_privilege(role, relation.oid(), column, asked.privilege),
             (true, _) => {
-                let stored = relation.privileges();
+                let stored = self.privileges_on(relation);
                 self.has_option(role, relation.securable(), relation.owner(), stored, asked)
                     || column.is_some_and(|column| {
                         let acl = Acl::of(Securable::Column, relation.owner(), stored, Some(column));

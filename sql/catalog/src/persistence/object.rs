@@ -1,7 +1,7 @@
 //! Rows of the catalog tree: keys and values.
 //!
 //! Key: kind (1 byte), database OID (4, big-endian; 0 for objects of the whole cluster), OID (4) and, for
-//! comments, the object's OID (4) and sub-object number (4). Value: a format version byte, the length of the
+//! comments and the privileges of built-in objects, the object's OID (4) and sub-object number (4). Value: a format version byte, the length of the
 //! body (4, big-endian), the body as JSON. Pages carry the checksum.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -56,12 +56,13 @@ pub enum ObjectKind {
     StoreAcl = 60,
     SystemSettings = 61,
     LargeObjects = 62,
+    BuiltInAcl = 63,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 23] = {
+    const ALL: [ObjectKind; 24] = {
         use ObjectKind::*;
         [
             Counters,
@@ -87,8 +88,14 @@ impl ObjectKind {
             StoreAcl,
             SystemSettings,
             LargeObjects,
+            BuiltInAcl,
         ]
     };
+
+    /// Whether its rows describe an object of any system catalog, so that their keys have both OIDs.
+    fn has_long_key(self) -> bool {
+        matches!(self, ObjectKind::Comment | ObjectKind::BuiltInAcl)
+    }
 }
 
 /// The key of a row.
@@ -97,16 +104,16 @@ pub struct ObjectKey {
     pub kind: ObjectKind,
     /// 0: the whole cluster's.
     pub database: Oid,
-    /// The object's OID; of a comment the catalog's.
+    /// The object's OID; in a long key the catalog's.
     pub oid: Oid,
-    /// Comments: the object.
+    /// Long keys: the object.
     pub object: Oid,
     /// Comments: the attribute number.
     pub sub: i32,
 }
 
 impl ObjectKey {
-    /// The key of anything but a comment.
+    /// A key that is not long.
     pub fn new(kind: ObjectKind, database: Oid, oid: Oid) -> Self {
         Self { kind, database, oid, object: 0, sub: 0 }
     }
@@ -116,7 +123,7 @@ impl ObjectKey {
         bytes.push(self.kind as u8);
         bytes.extend(self.database.to_be_bytes());
         bytes.extend(self.oid.to_be_bytes());
-        if self.kind == ObjectKind::Comment {
+        if self.kind.has_long_key() {
             bytes.extend(self.object.to_be_bytes());
             bytes.extend(self.sub.to_be_bytes());
         }
@@ -126,12 +133,12 @@ impl ObjectKey {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let kind = ObjectKind::ALL.into_iter().find(|kind| Some(&(*kind as u8)) == bytes.first());
         let Some(kind) = kind else { return Err(corrupt(format!("invalid kind of catalog key {bytes:02x?}"))) };
-        let expected = if kind == ObjectKind::Comment { 17 } else { 9 };
+        let expected = if kind.has_long_key() { 17 } else { 9 };
         if bytes.len() != expected {
             return Err(corrupt(format!("invalid length {} of catalog key {bytes:02x?}", bytes.len())));
         }
         let word = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("the length was checked"));
-        let (object, sub) = if kind == ObjectKind::Comment { (word(9), word(13).cast_signed()) } else { (0, 0) };
+        let (object, sub) = if kind.has_long_key() { (word(9), word(13).cast_signed()) } else { (0, 0) };
         Ok(Self { kind, database: word(1), oid: word(5), object, sub })
     }
 }
@@ -167,6 +174,7 @@ pub enum Object {
     Subscription(crate::Subscription),
     EventTrigger(crate::EventTrigger),
     StoreAcl(crate::StoreAcl),
+    BuiltInAcl(crate::BuiltInAcl),
     SystemSettings(crate::SystemSettings),
     /// The tree of a database's large objects.
     LargeObjects(TreeId),
@@ -196,6 +204,7 @@ impl Object {
             Object::Subscription(object) => ObjectKey::new(ObjectKind::Subscription, 0, object.oid),
             Object::EventTrigger(object) => ObjectKey::new(ObjectKind::EventTrigger, database, object.oid),
             Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
+            Object::BuiltInAcl(acl) => built_in_acl_key(database, acl),
             Object::SystemSettings(_) => ObjectKey::new(ObjectKind::SystemSettings, 0, 0),
             Object::LargeObjects(_) => ObjectKey::new(ObjectKind::LargeObjects, database, 0),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
@@ -224,6 +233,7 @@ impl Object {
             Object::PublicationMember(object) => serde_json::to_vec(object),
             Object::Subscription(object) => serde_json::to_vec(object),
             Object::EventTrigger(object) => serde_json::to_vec(object),
+            Object::BuiltInAcl(object) => serde_json::to_vec(object),
             Object::StoreAcl(object) => serde_json::to_vec(object),
             Object::SystemSettings(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
@@ -245,6 +255,11 @@ impl Object {
 pub fn comment_key(database: Oid, class: Oid, object: Oid, sub: i32) -> ObjectKey {
     let shared = [crate::class::DATABASE, crate::class::ROLE].contains(&class);
     ObjectKey { kind: ObjectKind::Comment, database: if shared { 0 } else { database }, oid: class, object, sub }
+}
+
+/// The key of the privileges on a built-in object.
+pub fn built_in_acl_key(database: Oid, acl: &crate::BuiltInAcl) -> ObjectKey {
+    ObjectKey { object: acl.oid, ..ObjectKey::new(ObjectKind::BuiltInAcl, database, acl.kind.class()) }
 }
 
 /// Reads a row.
@@ -285,6 +300,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::PublicationMember => Object::PublicationMember(parse(key, body)?),
         ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
         ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
+        ObjectKind::BuiltInAcl => Object::BuiltInAcl(parse(key, body)?),
         ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
         ObjectKind::SystemSettings => Object::SystemSettings(parse(key, body)?),
         ObjectKind::LargeObjects => Object::LargeObjects(TreeId(PageNo(parse(key, body)?))),

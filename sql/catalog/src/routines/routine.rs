@@ -311,6 +311,7 @@ impl Catalog {
         self.operators().for_each(|operator| add(ObjectKind::Operator, operator.oid, Some(operator.schema)));
         self.casts().for_each(|cast| add(ObjectKind::Cast, cast.oid, None));
         self.extensions().for_each(|extension| (extension.oid, self.schema_name(extension.schema)).hash(&mut hasher));
+        self.built_in_acls.restricted_digest.hash(&mut hasher);
         hasher.finish()
     }
 }

@@ -10,7 +10,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-use crate::{Grant, Oid, Privilege};
+use crate::{Grant, Oid, Privilege, class};
 
 /// PUBLIC as a grantee.
 pub const PUBLIC_ROLE: Oid = 0;
@@ -95,6 +95,7 @@ pub enum Securable {
     /// Named stores.
     Store,
     LargeObject,
+    Language,
 }
 
 impl Securable {
@@ -114,7 +115,7 @@ impl Securable {
             Self::Database => Privileges::of(&[Create, Connect, Temporary]),
             Self::Function => Privileges::of(&[Execute]),
             Self::LargeObject => Privileges::of(&[Select, Update]),
-            Self::Type | Self::Store => Privileges::of(&[Usage]),
+            Self::Type | Self::Store | Self::Language => Privileges::of(&[Usage]),
         }
     }
 
@@ -123,7 +124,7 @@ impl Securable {
         match self {
             Self::Database => Privileges::of(&[Privilege::Connect, Privilege::Temporary]),
             Self::Function => Privileges::of(&[Privilege::Execute]),
-            Self::Type => Privileges::of(&[Privilege::Usage]),
+            Self::Type | Self::Language => Privileges::of(&[Privilege::Usage]),
             _ => Privileges::NONE,
         }
     }
@@ -140,6 +141,21 @@ impl Securable {
             Self::Type => "type",
             Self::Store => "store",
             Self::LargeObject => "large object",
+            Self::Language => "language",
+        }
+    }
+
+    /// The system catalog that lists such objects; 0 for stores.
+    pub fn class(self) -> Oid {
+        match self {
+            Self::Relation | Self::Column | Self::Sequence => class::RELATION,
+            Self::Schema => class::SCHEMA,
+            Self::Database => class::DATABASE,
+            Self::Function => class::FUNCTION,
+            Self::Type => class::TYPE,
+            Self::LargeObject => class::LARGE_OBJECT,
+            Self::Language => class::LANGUAGE,
+            Self::Store => 0,
         }
     }
 }

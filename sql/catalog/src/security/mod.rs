@@ -1,6 +1,7 @@
 //! Roles, privileges and row-level security.
 
 pub mod acl;
+pub(crate) mod built_in;
 pub(crate) mod policy;
 pub(crate) mod predefined;
 pub(crate) mod rights;

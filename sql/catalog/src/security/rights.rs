@@ -11,7 +11,7 @@ use crate::{
     Schema,
 };
 
-/// A statement's access to one relation, schema or aggregate, and the role whose privileges apply. The binder collects them while
+/// A statement's access to one relation, schema or function, and the role whose privileges apply. The binder collects them while
 /// it resolves names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -19,6 +19,8 @@ pub enum Access {
     Schema(Oid),
     /// Calls a user-defined aggregate. Other routines are checked when they are called.
     Aggregate(Oid),
+    /// Calls a built-in function that PUBLIC may not execute.
+    BuiltInFunction(Oid),
     /// Reads or changes a relation.
     Relation {
         /// Which.
@@ -144,6 +146,11 @@ impl Catalog {
         acl.rights_of(role, &|role, other| self.acts_as(role, other)).0.contains(Privileges::of(&[privilege]))
     }
 
+    /// [`Relation::privileges`], also of a system relation.
+    pub fn privileges_on<'a>(&'a self, relation: &'a Relation) -> &'a [Grant] {
+        if let Relation::System(view) = relation { self.system_privileges(view) } else { relation.privileges() }
+    }
+
     /// Whether `role` may do this with a whole table, view or sequence.
     pub fn has_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         let Some(relation) = self.relation_by_oid(relation) else { return self.is_superuser(role) };
@@ -152,8 +159,11 @@ impl Catalog {
 
     fn has_relation_privilege(&self, role: Oid, relation: &Relation, privilege: Privilege) -> bool {
         if let Relation::System(view) = relation {
-            let owns = self.acts_as(role, BOOTSTRAP_ROLE_OID);
-            return owns || privilege == Privilege::Select && view.readable_by_all();
+            // The catalogs with passwords and values take a grant by name.
+            let is_read = privilege == Privilege::Select && view.readable_by_all();
+            return self.allows(role, Securable::Relation, BOOTSTRAP_ROLE_OID, self.system_privileges(view), privilege)
+                || is_read && self.acts_as(role, READ_ALL_DATA_OID)
+                || privilege == Privilege::Maintain && self.acts_as(role, BOOTSTRAP_ROLE_OID);
         }
         self.allows(role, relation.securable(), relation.owner(), relation.privileges(), privilege)
             || self.has_by_role(role, relation.oid(), privilege)
@@ -175,10 +185,7 @@ impl Catalog {
 
     /// Whether `role` may do this with one column, by a grant on the column alone.
     fn has_column_grant(&self, role: Oid, relation: &Relation, column: usize, privilege: Privilege) -> bool {
-        if let Relation::System(view) = relation {
-            return privilege == Privilege::Select && view.has_public_column(column);
-        }
-        let stored = relation.privileges();
+        let stored = self.privileges_on(relation);
         if !stored.iter().any(|grant| grant.column == Some(column)) {
             return false;
         }
@@ -211,7 +218,14 @@ impl Catalog {
                         && (self.acts_as(role, READ_ALL_DATA_OID) || self.acts_as(role, WRITE_ALL_DATA_OID))
             }
             None if [PG_CATALOG_OID, INFORMATION_SCHEMA_OID].contains(&schema) => {
-                privilege == Privilege::Usage || self.is_superuser(role)
+                match self.built_in_acls.changed(Securable::Schema, schema) {
+                    Some(stored) if privilege == Privilege::Usage => {
+                        self.allows(role, Securable::Schema, BOOTSTRAP_ROLE_OID, stored, privilege)
+                            || self.acts_as(role, READ_ALL_DATA_OID)
+                            || self.acts_as(role, WRITE_ALL_DATA_OID)
+                    }
+                    _ => privilege == Privilege::Usage || self.is_superuser(role),
+                }
             }
             None => false,
         }
@@ -279,9 +293,7 @@ impl Catalog {
     fn denied_relation(&self, relation: Oid) -> SqlError {
         let found = self.relation_by_oid(relation);
         let (kind, name) = found.as_ref().map_or(("relation", ""), |found| {
-            let kind =
-                if matches!(found, Relation::System(view) if view.is_table()) { "table" } else { found.kind_name() };
-            (kind, found.name())
+            (if let Relation::System(view) = found { view.noun() } else { found.kind_name() }, found.name())
         });
         denied(kind, name)
     }
@@ -296,6 +308,7 @@ impl Catalog {
                 Access::Aggregate(oid) => {
                     self.function(*oid).map_or(Ok(()), |aggregate| self.require_execute(caller, aggregate))?;
                 }
+                Access::BuiltInFunction(oid) => self.require_built_in_function(caller, *oid)?,
                 Access::Relation { role: None, .. } if superuser => {}
                 Access::Relation { relation, role, .. } => {
                     if !self.admits(role.unwrap_or(caller), access) {
@@ -333,7 +346,7 @@ impl Relation {
         if matches!(self, Relation::Sequence(_)) { Securable::Sequence } else { Securable::Relation }
     }
 
-    /// Privileges on it and on its columns; an index has its table's.
+    /// Privileges on it and on its columns; an index has its table's. Those of a system relation are in the catalog.
     pub fn privileges(&self) -> &[Grant] {
         match self {
             Relation::Table(table) => &table.privileges,
@@ -359,6 +372,7 @@ impl Relation {
         match self {
             Relation::Table(table) => table.column(name),
             Relation::View(view) => view.columns.iter().position(|(column, _)| column == name),
+            Relation::System(view) => view.columns.iter().position(|(column, _)| *column == name),
             _ => None,
         }
     }

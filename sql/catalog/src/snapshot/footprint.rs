@@ -128,6 +128,7 @@ impl Catalog {
             | Object::Extension(_)
             | Object::Cast(_)
             | Object::StoreAcl(_)
+            | Object::BuiltInAcl(_)
             | Object::LargeObjects(_)
             | Object::SystemSettings(_) => NO_OWNER,
         }

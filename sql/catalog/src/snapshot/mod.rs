@@ -54,6 +54,7 @@ pub struct Catalog {
     publications: SharedMap<Oid, Arc<Publication>>,
     publication_members: SharedMap<Oid, Arc<PublicationMember>>,
     store_acls: SharedMap<Oid, Arc<StoreAcl>>,
+    pub(crate) built_in_acls: super::security::built_in::BuiltInAcls,
     system_settings: Arc<crate::SystemSettings>,
     large_objects: Option<TreeId>,
     subscriptions: SharedMap<Oid, Arc<Subscription>>,
@@ -269,6 +270,7 @@ impl Catalog {
             }
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
             Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
+            Object::BuiltInAcl(acl) => self.built_in_acls.insert(acl),
             Object::LargeObjects(tree) => self.large_objects = Some(tree),
             Object::SystemSettings(settings) => self.system_settings = Arc::new(settings),
             Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
@@ -350,6 +352,7 @@ impl Catalog {
             ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast => self.remove_routine(oid),
             ObjectKind::Publication => _ = self.publications.remove(&oid),
             ObjectKind::StoreAcl => _ = self.store_acls.remove(&oid),
+            ObjectKind::BuiltInAcl => self.built_in_acls.remove(oid, key.object),
             ObjectKind::LargeObjects => self.large_objects = None,
             ObjectKind::SystemSettings => self.system_settings = Arc::default(),
             ObjectKind::Subscription => _ = self.subscriptions.remove(&oid),

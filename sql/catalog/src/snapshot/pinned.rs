@@ -45,6 +45,7 @@ pub(crate) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Cata
 }
 
 pub(crate) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+    catalog.built_in_acls = newest.built_in_acls.clone();
     for (old, new) in old.schemas().filter_map(|old| Some((old, newest.schema(old.oid)?))) {
         catalog.insert(Object::Schema(Schema { name: old.name.clone(), ..Schema::clone(new) }));
     }

@@ -39,7 +39,7 @@ pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, O
     let scripted = context
         .catalog
         .extensions()
-        .flat_map(|of| of.members.iter().map(move |member| (member.class(), member.oid, of.oid)));
+        .flat_map(|of| of.members.iter().map(move |member| (member.kind.class(), member.oid, of.oid)));
     built_in.chain(scripted).collect()
 }
 

@@ -36,12 +36,15 @@ pub use large_objects::RowStream;
 pub use relations::{SEQUENCE_COLUMNS, derived_oid, describe_index};
 pub use routines::{
     DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
-    function_signature,
+    function_noun_and_name, function_signature,
 };
-pub(super) use routines::{builtin_operator, extension_function, function_arguments, function_result};
+pub(super) use routines::{
+    builtin_operator, extension_function, function_arguments, function_result, functions_with_extensions, signatures_of,
+};
 pub(super) use rows::text_array_or_null;
 pub use statistics::plans::PlanPeriod;
-pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
+pub use types::LANGUAGES;
+pub(super) use types::{PSEUDO_TYPES, cast_function};
 pub use wanted::Wanted;
 
 use super::{Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID};
@@ -69,7 +72,7 @@ impl SystemView {
         self.schema == "pg_catalog" && self.oid < 10_000
     }
 
-    /// Whether everyone may read it: `pg_authid` and `pg_shadow` hold passwords, `pg_statistic` values of all tables.
+    /// Whether everyone may read it in a new database: `pg_authid` and `pg_shadow` hold passwords, `pg_statistic` values of all tables.
     pub fn readable_by_all(&self) -> bool {
         !matches!(
             self.name,
@@ -86,9 +89,9 @@ impl SystemView {
         )
     }
 
-    /// Whether everyone may read a column of a view that is not [`SystemView::readable_by_all`].
-    pub(crate) fn has_public_column(&self, position: usize) -> bool {
-        self.name == "pg_subscription" && self.columns.get(position).is_some_and(|(name, _)| *name != "subconninfo")
+    /// Its kind in messages.
+    pub fn noun(&self) -> &'static str {
+        if self.is_table() { "table" } else { "view" }
     }
 
     /// OID of its schema.

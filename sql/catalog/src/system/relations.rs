@@ -10,9 +10,10 @@ use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
 };
 use crate::security::acl::Securable;
+use crate::security::built_in::{administrative_functions, initial_privileges};
 use crate::{
-    Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
-    PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class,
+    Column, Composite, CustomType, Deferral, Grant, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
+    PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
 };
 
 system_views! { "pg_catalog"
@@ -92,24 +93,33 @@ pub fn derived_oid(relation: Oid, sub: u32) -> Oid {
     0x8000_0000 | (mixed >> 33) as u32
 }
 
-/// The privileges that a schema has in a new database.
-fn first_schema_acl(owner: &str) -> Datum {
-    acl_items(Some(vec![format!("{owner}=UC/{owner}"), format!("=U/{owner}")]))
-}
-
 /// Tells pg_dump which privileges a new database has anyway.
 fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let schemas =
-        [(PG_CATALOG_OID, "postgres"), (INFORMATION_SCHEMA_OID, "postgres"), (PUBLIC_SCHEMA_OID, "pg_database_owner")];
-    for (oid, owner) in schemas {
-        row!(rows,
-            objoid: oid, classoid: class::SCHEMA, objsubid: 0i32, privtype: "i", initprivs: first_schema_acl(owner));
+    let mut add = |kind: Securable, oid: Oid, number: usize, acl: Datum| {
+        if !acl.is_null() {
+            row!(rows, objoid: oid, classoid: kind.class(), objsubid: number as i32, privtype: "i", initprivs: acl);
+        }
+    };
+    let schemas = [PG_CATALOG_OID, INFORMATION_SCHEMA_OID].map(|oid| (Securable::Schema, oid));
+    let functions = administrative_functions().iter().map(|oid| (Securable::Function, *oid));
+    for (kind, oid) in schemas.into_iter().chain(functions) {
+        add(kind, oid, 0, context.bootstrap_acl(kind, initial_privileges(kind, oid), None));
+    }
+    let public = Schema::public();
+    let acl = context.catalog.acl_items(Securable::Schema, public.owner, &public.privileges, None);
+    add(Securable::Schema, public.oid, 0, acl_items(acl));
+    for view in super::views().filter(|view| view.schema_oid() == PG_CATALOG_OID) {
+        let initial = view.initial_privileges();
+        add(Securable::Relation, view.oid, 0, context.bootstrap_acl(Securable::Relation, initial, None));
+        for at in initial.iter().filter_map(|grant| grant.column) {
+            add(Securable::Column, view.oid, at + 1, context.bootstrap_acl(Securable::Column, initial, Some(at)));
+        }
     }
     for member in context.catalog.extensions().flat_map(|extension| &extension.members) {
         let acl = context.catalog.acl_items(member.kind, BOOTSTRAP_ROLE_OID, &member.initial_privileges, None);
         if acl.is_some() {
             row!(rows,
-                objoid: member.oid, classoid: member.class(), objsubid: 0i32, privtype: "e", initprivs: acl_items(acl));
+                objoid: member.oid, classoid: member.kind.class(), objsubid: 0i32, privtype: "e", initprivs: acl_items(acl));
         }
     }
     Ok(())
@@ -118,7 +128,7 @@ fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (oid, name) in [(PG_CATALOG_OID, "pg_catalog"), (INFORMATION_SCHEMA_OID, "information_schema")] {
         if context.wants(oid, name) {
-            row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: first_schema_acl("postgres"));
+            row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: context.built_in_acl(Securable::Schema, oid));
         }
     }
     for schema in context.schemas() {
@@ -207,10 +217,16 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relowner: found.owner, reltuples: -1.0f32, relpersistence: "p", relkind: "c",
             relnatts: composite.attributes.len() as i16, relispopulated: true, relreplident: "n");
     }
+    // Most have the same list as the one before.
+    let mut last: (&[Grant], Datum) = (&[], Datum::Null);
     for view in context.system_views() {
+        let stored = context.catalog.system_privileges(view);
+        if !std::ptr::eq(stored, last.0) {
+            last = (stored, context.bootstrap_acl(Securable::Relation, stored, None));
+        }
         row!(rows,
             oid: view.oid, relname: view.name, relnamespace: view.schema_oid(), reltype: row_type_oid(view.oid),
-            relowner: 10u32,
+            relowner: 10u32, relacl: last.1.clone(),
             reltuples: -1.0f32, relpersistence: "p", relkind: if view.is_table() { "r" } else { "v" },
             relnatts: view.columns.len() as i16, relhasrules: !view.is_table(), relispopulated: true,
             relam: if view.is_table() { HEAP } else { 0 }, relreplident: "n");
@@ -355,8 +371,10 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
     }
     for view in context.system_views() {
+        let stored = context.catalog.system_privileges(view);
         for (at, (name, data_type)) in view.columns.iter().enumerate() {
-            add_plain(rows, view.oid, at, name, *data_type, false);
+            let acl = context.catalog.acl_items(Securable::Column, BOOTSTRAP_ROLE_OID, stored, Some(at));
+            add_attribute(context.catalog, rows, view.oid, at as i16 + 1, &Column::new(*name, *data_type), acl);
         }
     }
     Ok(())

@@ -113,6 +113,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         }
         let Some(schema) = context.catalog.schema_of_builtin(base.extension()) else { continue };
         add_type(rows, base, schema, info.array_oid);
+        rows.amend("typacl", context.built_in_acl(Securable::Type, base.oid()));
         if info.array_oid != 0 {
             add_type(rows, base.to_array(), schema, 0);
         }
@@ -298,7 +299,7 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
 }
 
 /// The function of a cast, which bears the name of the type that it makes, or of both; without one the text is converted.
-pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
+pub(crate) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
     let name = to.builtin_internal_name();
     let with_modifier = |name: &str| function_oid(name, &[from, DataType::INT4, DataType::BOOL]);
     let source = if from.array { "array" } else { from.base.info().name };
@@ -330,11 +331,11 @@ fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 pub const LANGUAGES: [(u32, &str, bool, u32); 4] =
     [(12, "internal", false, 2246), (13, "c", false, 2247), (14, "sql", true, 2248), (13_991, "plpgsql", true, 0)];
 
-fn pg_language(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_language(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (oid, name, trusted, validator) in LANGUAGES {
         row!(rows,
             oid: oid, lanname: name, lanowner: 10u32, lanispl: name == "plpgsql", lanpltrusted: trusted,
-            lanvalidator: validator);
+            lanvalidator: validator, lanacl: context.built_in_acl(Securable::Language, oid));
     }
     Ok(())
 }

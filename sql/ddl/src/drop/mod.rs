@@ -688,6 +688,7 @@ impl DdlTransaction<'_> {
             }
             Target::Extension(oid) => {
                 self.delete_comments(class::EXTENSION, oid)?;
+                self.forget_extension_privileges(oid)?;
                 self.delete(ObjectKind::Extension, oid)
             }
             Target::Index(table, index) => {

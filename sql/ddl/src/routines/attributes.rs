@@ -149,7 +149,9 @@ impl DdlTransaction<'_> {
 
     /// Requires the privilege to run a function, and locks it against being dropped.
     pub fn use_function(&mut self, oid: Oid) -> Result<()> {
-        let Some(function) = self.catalog.function(oid).cloned() else { return Ok(()) };
+        let Some(function) = self.catalog.function(oid).cloned() else {
+            return self.catalog.require_built_in_function(self.context.role, oid);
+        };
         self.catalog.require_execute(self.context.role, &function)?;
         self.lock(oid, TableLockMode::AccessShare)?;
         self.refresh()?;

@@ -21,6 +21,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
     let kind = if statement.kind == ObjectKind::Procedure { RoutineKind::Procedure } else { RoutineKind::Function };
     let mut function = work.new_function(&statement.name.0, kind)?;
     function.language = language(work, statement)?;
+    work.catalog.require_language(work.context.role, function.language.name())?;
     work.define_signature(&mut function, statement)?;
     function.rows = if function.returns_set { 1000.0 } else { 0.0 };
     apply_options(work, &mut function, &statement.options)?;

@@ -1,5 +1,6 @@
 //! DDL of roles, privileges, ownership and policies.
 
+mod built_in;
 pub(crate) mod default_privileges;
 pub(crate) mod large_object;
 pub(crate) mod membership;

@@ -107,6 +107,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
     work.revoke_stores(&roles)?;
+    work.revoke_built_ins(&roles)?;
     work.drop_large_objects(&roles)?;
     let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
     let without = |grants: &[Grant]| {
@@ -301,6 +302,10 @@ impl DdlTransaction<'_> {
                 let what = if function.owner == role { "owner of" } else { "privileges for" };
                 let name = catalog.function_signature(function.oid, self.context.search_path).unwrap_or_default();
                 found.push(format!("{what} function {name}"));
+            }
+            let built_in = catalog.built_in_acls();
+            for acl in built_in.filter(|acl| granted(&acl.privileges, false) || granted(&acl.privileges, true)) {
+                found.push(format!("privileges for {}", catalog.describe_built_in(acl)));
             }
             for operator in catalog.operators().filter(|operator| operator.owner == role) {
                 let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();

@@ -7,8 +7,10 @@ use alluvium_catalog::persistence::large_object::LargeObjects;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use alluvium_catalog::{
-    Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
+    BuiltInAcl, Catalog, CustomType, Database, Function, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege,
+    Relation, RoutineKind, Schema, SystemView, denied, system,
 };
+use alluvium_planner::binder::existing_built_in_type;
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
@@ -21,10 +23,16 @@ use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_rel
 pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &ast::Grant) -> Result<()> {
     let targets = match &statement.target {
         GrantTarget::Objects(kind, objects) => objects.iter().map(|object| target(work, *kind, object)).collect(),
-        GrantTarget::AllInSchemas(class, schemas) => all_in_schemas(work, *class, schemas, !statement.revoke),
+        GrantTarget::AllInSchemas(class, schemas) => all_in_schemas(work, *class, schemas),
         GrantTarget::Future(_) => Err(SqlError::internal("only default privileges are granted on future objects")),
     }?;
-    let change = Change::new(work, statement)?;
+    let mut change = Change::new(work, statement)?;
+    // A role without grant options changes nothing, and must not be left with the lock.
+    if targets.iter().any(|target| change.may_change_built_in(&work.catalog, target)) {
+        work.keep_roles(&change.grantees)?;
+        work.lock_built_in_acls()?;
+        change.has_built_in_lock = true;
+    }
     targets.into_iter().try_for_each(|target| change.apply(work, target))
 }
 
@@ -36,65 +44,112 @@ enum Target {
     Type(Oid),
     Store(String),
     LargeObject(Oid),
-    /// An object whose privileges are fixed, as messages name its kind.
-    BuiltIn(Securable, &'static str),
+    /// A built-in object, with its kind and its name in messages.
+    BuiltIn(Securable, Oid, &'static str, String),
+    /// The row type of a relation, whose privileges are fixed.
+    RowType,
+}
+
+impl Target {
+    fn built_in_function(oid: Oid) -> Self {
+        let name = system::function_noun_and_name(oid).map_or("", |(_, name)| name);
+        Self::BuiltIn(Securable::Function, oid, "function", name.to_owned())
+    }
+
+    fn system_relation(view: &SystemView) -> Self {
+        Self::BuiltIn(Securable::Relation, view.oid, view.noun(), view.name.to_owned())
+    }
 }
 
 fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
     Ok(match kind {
-        ObjectKind::Table => Target::Relation(qualified(name_of(object)?, work)?, Securable::Relation),
+        ObjectKind::Table => {
+            let name = qualified(name_of(object)?, work)?;
+            match work.find(&name)? {
+                Some(Relation::System(view)) => Target::system_relation(view),
+                _ => Target::Relation(name, Securable::Relation),
+            }
+        }
         ObjectKind::Sequence => Target::Relation(qualified(name_of(object)?, work)?, Securable::Sequence),
         ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine => {
             match work.find_routine(kind, signature_of(object)?)? {
                 Found::Defined(function) => Target::Function(function.oid),
-                Found::Builtin(_) => Target::BuiltIn(Securable::Function, "a built-in function"),
+                Found::Builtin(oid) => Target::built_in_function(oid),
             }
         }
         ObjectKind::Type | ObjectKind::Domain => {
             let name = name_of(object)?;
-            let found = work.custom_type_of(&ast::TypeName::new(name.clone()));
-            let name = qualified(name, work)?;
+            let written = ast::TypeName::new(name.clone());
+            let built_in = existing_built_in_type(&written, work.context.search_path, || Some(&*work.catalog)).ok();
+            let (found, name) = (built_in.or_else(|| work.custom_type_of(&written)), qualified(name, work)?);
             work.require_usage(&name)?;
-            match work.find_type(&name) {
-                Some(custom) if kind == ObjectKind::Type || custom.domain().is_some() => Target::Type(custom.oid),
-                Some(_) => {
-                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
+            let custom = work.find_type(&name);
+            if kind == ObjectKind::Domain && found.is_some() && custom.as_ref().is_none_or(|it| it.domain().is_none()) {
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
+            }
+            match (custom, found) {
+                (Some(custom), _) => Target::Type(custom.oid),
+                (None, Some(found)) if found.array => {
+                    let error =
+                        SqlError::new(SqlState::INVALID_GRANT_OPERATION, "cannot set privileges of array types");
+                    return Err(error.with_hint("Set the privileges of the element type instead."));
                 }
-                None if found.is_some() || alluvium_types::DataType::from_name(&name.name).is_ok() => {
-                    Target::BuiltIn(Securable::Type, "a built-in type, an array type or a table's row type")
+                (None, Some(found)) if built_in.is_some() => {
+                    Target::BuiltIn(Securable::Type, found.oid(), "type", name.name)
                 }
-                None => return Err(crate::types::custom_type::undefined_type(&name)),
+                (None, Some(_)) => Target::RowType,
+                (None, None) => return Err(crate::types::custom_type::undefined_type(&name)),
             }
         }
         ObjectKind::LargeObject => Target::LargeObject(super::large_object::oid_of(work, object)?),
-        ObjectKind::Language => match name_of(object)?.name.as_str() {
-            "sql" | "plpgsql" => Target::BuiltIn(Securable::Type, "a language"),
-            name @ ("c" | "internal") => {
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("language \"{name}\" is not trusted")));
+        ObjectKind::Language => {
+            let name = &name_of(object)?.name;
+            match system::LANGUAGES.iter().find(|(_, known, ..)| known == name) {
+                Some((oid, _, true, _)) => Target::BuiltIn(Securable::Language, *oid, "language", name.clone()),
+                Some(_) => {
+                    return Err(SqlError::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("language \"{name}\" is not trusted"),
+                    ).with_detail("GRANT and REVOKE are not allowed on untrusted languages, because only superusers can use untrusted languages."));
+                }
+                None => {
+                    return Err(SqlError::new(
+                        SqlState::UNDEFINED_OBJECT,
+                        format!("language \"{name}\" does not exist"),
+                    ));
+                }
             }
-            name => {
-                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
-            }
-        },
+        }
         ObjectKind::Store => Target::Store(name_of(object)?.name.clone()),
-        ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
+        ObjectKind::Schema => {
+            let name = name_of(object)?.name.clone();
+            match work.schema(&name)? {
+                oid @ (PG_CATALOG_OID | INFORMATION_SCHEMA_OID) => {
+                    Target::BuiltIn(Securable::Schema, oid, "schema", name)
+                }
+                _ => Target::Schema(name),
+            }
+        }
         ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
         other => return Err(SqlError::unsupported(format!("a privilege on a {}", other.noun()))),
     })
 }
 
 /// ON ALL TABLES IN SCHEMA and its kin.
-fn all_in_schemas(
-    work: &DdlTransaction<'_>,
-    class: ObjectClass,
-    schemas: &[Ident],
-    grant: bool,
-) -> Result<Vec<Target>> {
+fn all_in_schemas(work: &DdlTransaction<'_>, class: ObjectClass, schemas: &[Ident]) -> Result<Vec<Target>> {
     let mut found = Vec::new();
     for Ident { name: schema, .. } in schemas {
         let oid = work.schema(schema)?;
         work.catalog.require_schema_privilege(work.context.role, oid, Privilege::Usage)?;
-        check_built_in(work, oid, &class.sql().to_lowercase(), grant)?;
+        match class {
+            ObjectClass::Tables => {
+                found.extend(system::views().filter(|view| view.schema_oid() == oid).map(Target::system_relation));
+            }
+            ObjectClass::Functions | ObjectClass::Routines => {
+                found.extend(work.catalog.built_in_functions_in(oid).map(Target::built_in_function));
+            }
+            _ => {}
+        }
         let mut add = |of: Oid, name: &str, kind: Securable| {
             if of == oid {
                 found.push(Target::Relation(
@@ -127,25 +182,6 @@ fn all_in_schemas(
     Ok(found)
 }
 
-/// Reports the built-in objects among ALL … IN SCHEMA: their privileges cannot be changed.
-fn check_built_in(work: &DdlTransaction<'_>, schema: Oid, kind: &str, grant: bool) -> Result<()> {
-    let is_system = work.catalog.schema(schema).is_none();
-    match (kind, grant) {
-        ("tables" | "functions" | "routines", false) if is_system => {
-            return Err(SqlError::unsupported(format!("REVOKE on the {kind} of a system schema")));
-        }
-        ("tables" | "functions" | "routines", true) if is_system => {
-            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, format!("no privileges were granted for built-in {kind}"));
-        }
-        ("functions" | "routines", false) if work.catalog.extensions().any(|extension| extension.schema == schema) => {
-            let message = "no privileges could be revoked for the functions of extensions";
-            work.warning_of(SqlState::PRIVILEGE_NOT_REVOKED, message.to_owned());
-        }
-        _ => {}
-    }
-    Ok(())
-}
-
 /// One GRANT or REVOKE, apart from its objects.
 pub(crate) struct Change {
     /// Privileges as written, each with its column list; `None` is ALL.
@@ -157,6 +193,8 @@ pub(crate) struct Change {
     with_option: bool,
     option_only: bool,
     cascade: bool,
+    /// Whether the lists of built-in objects are locked.
+    has_built_in_lock: bool,
 }
 
 /// The object that a change is made to, for its messages.
@@ -188,7 +226,16 @@ impl Change {
         if with_option && grantees.contains(&PUBLIC_ROLE) {
             return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
-        Ok(Self { items, grantees, granting, grant, with_option, option_only, cascade: statement.cascade })
+        Ok(Self {
+            items,
+            grantees,
+            granting,
+            grant,
+            with_option,
+            option_only,
+            cascade: statement.cascade,
+            has_built_in_lock: false,
+        })
     }
 
     /// The requested object privileges, and whether they were written as ALL.
@@ -225,7 +272,18 @@ impl Change {
     fn apply(&self, work: &mut DdlTransaction<'_>, target: Target) -> Result<()> {
         match target {
             Target::Relation(name, kind) => self.on_relation(work, &name, kind),
-            Target::BuiltIn(kind, what) => self.on_built_in(work, kind, what),
+            Target::BuiltIn(kind, oid, word, name) => {
+                self.on_built_in(work, &Subject { oid, kind, owner: BOOTSTRAP_ROLE_OID, word, name: &name })
+            }
+            Target::RowType => {
+                self.wanted(Securable::Type)?;
+                if !self.grant {
+                    return Err(SqlError::unsupported("revoking a privilege on a table's row type"));
+                }
+                let message = "no privileges were granted: all roles may use a table's row type".to_owned();
+                work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
+                Ok(())
+            }
             Target::Schema(name) => {
                 let oid = work.schema(&name)?;
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
@@ -307,15 +365,45 @@ impl Change {
         }
     }
 
-    /// GRANT warns, so that a migration goes on. REVOKE is refused, because a role would keep a privilege that it should lose.
-    fn on_built_in(&self, work: &DdlTransaction<'_>, kind: Securable, what: &str) -> Result<()> {
-        self.wanted(kind)?;
-        if !self.grant {
-            return Err(SqlError::unsupported(format!("revoking a privilege on {what}")));
+    /// Whether the target is a built-in object on which the granting role has a grant option.
+    fn may_change_built_in(&self, catalog: &Catalog, target: &Target) -> bool {
+        let Target::BuiltIn(kind, oid, ..) = target else { return false };
+        let may_pass_on = |grant: &Grant| {
+            grant.privileges.iter().any(|(_, option)| *option) && catalog.acts_as(self.granting, grant.grantee)
+        };
+        catalog.acts_as(self.granting, BOOTSTRAP_ROLE_OID)
+            || catalog.built_in_privileges(*kind, *oid).iter().any(may_pass_on)
+    }
+
+    /// Of a system catalog and a system schema, only reading can be granted. ALL stands for that, and any other is 0A000.
+    fn on_built_in(&self, work: &mut DdlTransaction<'_>, subject: &Subject<'_>) -> Result<()> {
+        let Subject { kind, oid, .. } = *subject;
+        let relation = work.catalog.relation_by_oid(oid).filter(|_| kind == Securable::Relation);
+        let effective = match &relation {
+            Some(Relation::System(view)) if self.grant && view.is_table() => Privileges::of(&[Privilege::Select]),
+            Some(_) if self.grant => kind.all(),
+            None if self.grant && kind == Securable::Schema => Privileges::of(&[Privilege::Usage]),
+            _ => kind.grantable(),
+        };
+        let (wanted, all) = self.wanted(kind)?;
+        let mut changes = Vec::from_iter((!wanted.is_empty()).then_some((None, wanted, all)));
+        if let Some(relation) = &relation {
+            let columns = self.columns(&work.catalog, relation, wanted)?;
+            changes.extend(columns.into_iter().map(|(column, wanted, all)| (Some(column), wanted, all)));
         }
-        let message = format!("no privileges were granted: those on {what} are fixed");
-        work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
-        Ok(())
+        let mut privileges = work.catalog.built_in_privileges(kind, oid).to_vec();
+        for (column, wanted, all) in changes {
+            if let Some(other) = wanted.minus(effective).iter().next().filter(|_| !all) {
+                return Err(SqlError::unsupported(format!("granting {} on a system {}", other.word(), subject.word)));
+            }
+            self.change(work, subject, &mut privileges, column, wanted.intersection(effective), all)?;
+        }
+        if !self.has_built_in_lock {
+            return Ok(());
+        }
+        // The row's key begins with the system catalog.
+        work.outcome.note_grant(kind.class());
+        work.put(Object::BuiltInAcl(BuiltInAcl { kind, oid, privileges }))
     }
 
     fn on_relation(&self, work: &mut DdlTransaction<'_>, name: &QualifiedName, asked: Securable) -> Result<()> {
@@ -323,7 +411,6 @@ impl Change {
             work.lock_relation(name, TableLockMode::ShareUpdateExclusive)?.ok_or_else(|| undefined_relation(name))?;
         let kind = found.securable();
         match &found {
-            Relation::System(_) => return self.on_built_in(work, kind, "a system catalog"),
             Relation::Index(index) => {
                 let message = format!("\"{}\" is an index", index.name());
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -341,14 +428,19 @@ impl Change {
         if !wanted.is_empty() {
             self.change(work, &subject, &mut stored, None, wanted, all)?;
         }
-        for (column, wanted, all) in self.columns(&found, wanted)? {
+        for (column, wanted, all) in self.columns(&work.catalog, &found, wanted)? {
             self.change(work, &subject, &mut stored, Some(column), wanted, all)?;
         }
         work.put_with_privileges(found, stored)
     }
 
     /// The requested column privileges. What is revoked on the whole relation is revoked on each column too.
-    fn columns(&self, found: &Relation, whole: Privileges) -> Result<Vec<(usize, Privileges, bool)>> {
+    fn columns(
+        &self,
+        catalog: &Catalog,
+        found: &Relation,
+        whole: Privileges,
+    ) -> Result<Vec<(usize, Privileges, bool)>> {
         let mut columns: Vec<(usize, Privileges, bool)> = Vec::new();
         let mut add = |column: usize, wanted: Privileges, all: bool| match columns
             .iter_mut()
@@ -359,7 +451,7 @@ impl Change {
         };
         let of_columns = whole.intersection(Securable::Column.all());
         if !self.grant && !of_columns.is_empty() {
-            for grant in found.privileges() {
+            for grant in catalog.privileges_on(found) {
                 grant.column.into_iter().for_each(|column| add(column, of_columns, true));
             }
         }

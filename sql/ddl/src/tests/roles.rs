@@ -168,20 +168,3 @@ fn sequences_are_altered() {
     );
     assert_eq!(session.catalog().sequences().count(), 0);
 }
-
-#[test]
-fn privileges_of_built_in_objects_are_fixed() {
-    let mut session = Session::new();
-    run(&mut session, &["create role bob"]);
-    for (object, what) in [
-        ("function lower(text)", "a built-in function"),
-        ("language plpgsql", "a language"),
-        ("pg_authid", "a system catalog"),
-    ] {
-        let refused = format!("0A000 revoking a privilege on {what} is not supported");
-        let (grant, revoke) = (format!("grant all on {object} to bob"), format!("revoke all on {object} from public"));
-        let warned = format!("GRANT [no privileges were granted: those on {what} are fixed]");
-        check(&mut session, &[(&grant, &warned), (&revoke, &refused)]);
-    }
-    check(&mut session, &[("grant usage on language c to bob", "42809 language \"c\" is not trusted")]);
-}

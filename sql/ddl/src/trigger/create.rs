@@ -274,7 +274,7 @@ fn function(work: &mut DdlTransaction<'_>, ast::FunctionName(written): &ast::Fun
     };
     let found = find(work);
     if let Some(builtin) = BuiltinTrigger::ALL.into_iter().find(is_named).filter(|_| found.is_none()) {
-        return Ok(builtin as Oid);
+        return work.catalog.require_built_in_function(work.context.role, builtin as Oid).map(|()| builtin as Oid);
     }
     match found {
         Some(found) if found.result == DataType::TRIGGER => {

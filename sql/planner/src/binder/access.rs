@@ -3,9 +3,15 @@
 //! Each occurrence of a relation is opened with the ids of its columns; references to columns note their ids. Accesses
 //! inside a view are kept separately, because they are checked against the view's owner.
 
-use alluvium_catalog::security::acl::Privileges;
-use alluvium_catalog::{Access, Oid, Privilege, View};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::security::acl::Privileges;
+use alluvium_catalog::{Access, Catalog, Oid, Privilege, View};
+use alluvium_types::functions::{Builtin, FunctionRef};
+
+use super::Binder;
 use crate::logical::scalar::{ColumnId, Scalar};
 
 /// An occurrence of a relation.
@@ -37,6 +43,34 @@ pub(super) struct Accesses {
     done: Vec<Access>,
     /// For each table in FROM, by its first column: itself and the views above it, each with the role that reads it.
     paths: Vec<(ColumnId, Oid, Option<Oid>)>,
+    /// The built-in functions that it calls and PUBLIC may not execute. The caller needs the privilege, also inside a view.
+    functions: RefCell<BTreeSet<Oid>>,
+}
+
+impl Binder<'_> {
+    /// Notes the call of a function or an operator.
+    pub(crate) fn note_call<F: Builtin>(&self, function: &FunctionRef<F>) {
+        self.note_restricted(|catalog| catalog.restricted_for_call(function));
+    }
+
+    /// Notes the call of a built-in function that the binder implements itself.
+    pub(crate) fn note_call_of(&self, name: &str) {
+        self.note_restricted(|catalog| catalog.restricted_of_name(name));
+    }
+
+    /// Notes the restricted functions that `find` returns. It is called only if the database has any.
+    pub(crate) fn note_restricted<I: IntoIterator<Item = Oid>>(&self, find: impl FnOnce(&Catalog) -> I) {
+        if self.context.catalog.restricts_functions() {
+            self.accesses.functions.borrow_mut().extend(find(&self.context.catalog));
+        }
+    }
+
+    /// 42501 unless the current role may make the calls that were noted. It is for expressions that no plan will list.
+    pub(crate) fn require_noted_calls(&self) -> Result<()> {
+        let role = || self.context.eval.session.system_information().current_role();
+        let functions = self.accesses.functions.borrow();
+        functions.iter().try_for_each(|oid| self.context.catalog.require_built_in_function(role(), *oid))
+    }
 }
 
 impl Accesses {
@@ -161,6 +195,7 @@ impl Accesses {
         let inner: Vec<_> = self.done.extract_if(.., |access| !matches!(access, Access::Schema(_))).collect();
         self.close(caller);
         self.done.extend(inner);
+        self.done.extend(self.functions.into_inner().into_iter().map(Access::BuiltInFunction));
         self.done
     }
 

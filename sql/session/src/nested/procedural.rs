@@ -190,7 +190,9 @@ impl Nested<'_> {
     /// Runs a DO statement of the query string `source`.
     pub fn run_do(&mut self, code: &Do, source: &str) -> Result<()> {
         match code.language.as_deref() {
-            None | Some("plpgsql") => {}
+            None | Some("plpgsql") => {
+                self.runner.context.catalog()?.require_language(self.runner.context.role(), "plpgsql")?;
+            }
             Some(name @ ("sql" | "internal" | "c")) => {
                 let message = format!("language \"{name}\" does not support inline code execution");
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));

@@ -1,6 +1,6 @@
 //! The reload of the values of ALTER SYSTEM by running sessions. They are in the catalog, so a replica gets them with the log.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_types::Datum;
 
 use crate::{SchedulingClass, Session, SessionContext, Severity};
@@ -41,10 +41,7 @@ impl SessionContext {
     /// `pg_reload_conf()`. Reading the catalog waits until all changes are durable, so every session's next transaction has them.
     /// This compute also reloads its access rules.
     pub(crate) fn reload_configuration(&self) -> Result<Datum> {
-        if !self.catalog()?.is_superuser(self.role()) {
-            let message = "permission denied for function pg_reload_conf";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
+        self.catalog()?.require_built_in_call(self.role(), "pg_reload_conf", 0)?;
         if let Some(Err(error)) = self.server.access_file.as_ref().map(|file| file.reload()) {
             self.notify(Severity::Warning, error);
         }

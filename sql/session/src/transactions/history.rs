@@ -120,10 +120,7 @@ impl SessionContext {
 
     /// `pg_create_restore_point`.
     pub(crate) fn create_restore_point(&self, name: &str) -> Result<Datum> {
-        if !self.catalog()?.is_superuser(self.role()) {
-            let message = "permission denied for function pg_create_restore_point";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
+        self.catalog()?.require_built_in_call(self.role(), "pg_create_restore_point", 1)?;
         // The point must hold the asynchronous commits before it.
         self.server.store.block_until_durable(self.server.store.visible_lsn())?;
         Ok(Datum::PgLsn(self.server.history("pg_create_restore_point")?.create_restore_point(name)?.0))

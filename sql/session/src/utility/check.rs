@@ -53,10 +53,7 @@ impl SessionContext {
         let statement = transaction.begin_query()?;
         // The catalog as of the snapshot: the newest one may name trees that the snapshot lacks.
         let catalog = Catalog::load(&statement, &*self.server.store, self.database)?;
-        if !catalog.is_superuser(self.role()) {
-            let text = "permission denied for function alluvium_check";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
-        }
+        self.catalog()?.require_built_in_call(self.role(), "alluvium_check", usize::from(relation.is_some()))?;
         let mut problems = Problems { rows: Vec::new() };
         match relation {
             Some(oid) => {

@@ -9,7 +9,7 @@ use crate::system::SystemContext;
 use crate::system::listings::schema;
 use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
 use crate::system::security::privileges::maintain_labels;
-use crate::{Catalog, Oid, PublishedActions, Table, class};
+use crate::{Catalog, Oid, Privilege, PublishedActions, Relation, Table, class};
 
 /// The provider of the labels that stand for grants of MAINTAIN.
 const MAINTAIN: &str = "alluvium_maintain";
@@ -120,7 +120,12 @@ fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result
 fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let catalog = context.catalog;
     // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
-    let shows_connection = !catalog.is_past() && catalog.is_superuser(context.information().current_role());
+    let role = context.information().current_role();
+    let may_read = |view: Relation| {
+        let column = view.column_position("subconninfo");
+        column.is_some_and(|column| catalog.has_column_privilege(role, view.oid(), column, Privilege::Select))
+    };
+    let shows_connection = !catalog.is_past() && catalog.relation_by_oid(class::SUBSCRIPTION).is_some_and(may_read);
     for found in catalog.subscriptions() {
         let enabled = found.enabled && !context.information().is_subscription_detached(found.oid)?;
         row!(rows,

@@ -20,6 +20,7 @@ use hashbrown::HashMap;
 use super::SystemContext;
 use super::rows::{Rows, char_array, oid_array, oid_vector, row, system_views, text_array};
 use super::types::{self, ANY_ARRAY, CSTRING, CSTRING_ARRAY, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
+use crate::security::acl::Securable;
 
 system_views! { "pg_catalog"
     1255 pg_proc = pg_proc {
@@ -250,6 +251,26 @@ fn routine(oid: u32) -> Option<&'static Routine> {
     BY_OID.get(&oid).copied()
 }
 
+/// The OID of every function, with the name of its extension if it has one.
+pub(crate) fn functions_with_extensions() -> impl Iterator<Item = (u32, Option<&'static str>)> {
+    with_extensions().map(|(routine, extension)| (routine.oid, extension))
+}
+
+/// The functions of a name: the OID and the number of arguments of each.
+pub(crate) fn signatures_of(name: &str) -> impl Iterator<Item = (u32, usize)> + use<> {
+    static BY_NAME: LazyLock<HashMap<&str, Vec<(u32, usize)>>> = LazyLock::new(|| {
+        let mut by_name: HashMap<&str, Vec<_>> = HashMap::new();
+        routines().for_each(|found| by_name.entry(&*found.name).or_default().push((found.oid, found.args.len())));
+        by_name
+    });
+    BY_NAME.get(name).into_iter().flatten().copied()
+}
+
+/// The kind and the name of a function, for messages.
+pub fn function_noun_and_name(oid: u32) -> Option<(&'static str, &'static str)> {
+    routine(oid).map(|found| (if found.kind == "a" { "aggregate" } else { "function" }, &*found.name))
+}
+
 /// A query that calls a function with its parameters, for a client that knows only the function's OID.
 pub struct DirectCall {
     pub text: String,
@@ -314,7 +335,8 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             provariadic: last, prokind: routine.kind, proisstrict: routine.strict, proretset: routine.set,
             provolatile: volatility, proparallel: "s", pronargs: routine.args.len() as i16,
             prorettype: routine.result, proargtypes: oid_vector(routine.args.iter().copied()), proallargtypes: types,
-            proargmodes: modes, proargnames: names, prosrc: &*routine.name);
+            proargmodes: modes, proargnames: names, prosrc: &*routine.name,
+            proacl: context.built_in_acl(Securable::Function, routine.oid));
     }
     super::routines::user_routines::add_functions(context, rows)
 }

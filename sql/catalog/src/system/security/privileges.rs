@@ -1,13 +1,15 @@
 //! Default privileges, and the rights that the catalogs of PostgreSQL 15 have no place for. Dumps keep those as security labels.
 
 use alluvium_base::error::Result;
+use alluvium_types::Datum;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::text::quote_identifier;
 
 use crate::security::acl::{Acl, AclEntry, PUBLIC_ROLE, Privileges, Securable};
 use crate::security::predefined::is_predefined;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, acl_items, row, system_views};
-use crate::{Catalog, Relation};
+use crate::{Catalog, Grant, Oid, Relation};
 
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {
@@ -21,6 +23,18 @@ system_views! { "pg_catalog"
     }
     12961 alluvium_maintainers = alluvium_maintainers {
         relid: OID, grantee: OID, grantor: OID, is_grantable: BOOL
+    }
+}
+
+impl SystemContext<'_> {
+    /// The privileges on a built-in object, as an array of `aclitem`; NULL for the defaults of its kind.
+    pub(in crate::system) fn built_in_acl(&self, kind: Securable, oid: Oid) -> Datum {
+        self.bootstrap_acl(kind, self.catalog.built_in_privileges(kind, oid), None)
+    }
+
+    /// The same of any list of an object that the bootstrap role owns, or of one of its columns.
+    pub(in crate::system) fn bootstrap_acl(&self, kind: Securable, stored: &[Grant], column: Option<usize>) -> Datum {
+        acl_items(self.catalog.acl_items(kind, BOOTSTRAP_ROLE_OID, stored, column))
     }
 }
 

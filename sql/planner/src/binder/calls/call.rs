@@ -77,6 +77,7 @@ impl Binder<'_> {
             && overloads.has_builtins()
             && let Some(rank) = super::hypothetical::Rank::named(name)
         {
+            self.note_call_of(name);
             return self.hypothetical_rank(rank, function, scope).map_err(|error| place(self, error));
         }
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
@@ -114,6 +115,7 @@ impl Binder<'_> {
             let message = format!("function {}({}) does not exist", name.dotted(), types.join(", "));
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         };
+        self.note_call(called);
         let (last, declared) = (args.len() - 1, called.args());
         if declared[last].base == BaseType::Any && !args[last].data_type().array {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
@@ -212,6 +214,7 @@ impl Binder<'_> {
                 if resolved.function.intrinsic() == Some(Intrinsic::TypeOf)
                     && matches!(args.as_slice(), [Scalar::Literal { .. }]) =>
             {
+                self.note_call(&resolved.function);
                 Ok(Scalar::Call { function: resolved.function, args, data_type: resolved.result })
             }
             Ok(resolved) => self.call(resolved, args),

@@ -75,6 +75,7 @@ impl<'c> Binder<'c> {
         if let Some(exact) = self.better_builtin(&resolved, (schema, symbol), left, right) {
             resolved = exact;
         }
+        self.note_call(&resolved.function);
         self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
         if let Some(extension) = resolved.function.extension() {
             if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {

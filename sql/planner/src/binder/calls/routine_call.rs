@@ -233,6 +233,7 @@ impl<'c> Binder<'c> {
     ) -> Result<Resolved<AggregateRef>> {
         let catalog: &'c Catalog = &self.context.catalog;
         let Some(function) = resolved.function.as_routine().and_then(|routine| catalog.function(routine.oid)) else {
+            self.note_call(&resolved.function);
             resolved.function.extension().into_iter().for_each(|extension| self.record_extension(pos, extension));
             return Ok(resolved);
         };

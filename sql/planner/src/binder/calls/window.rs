@@ -95,6 +95,7 @@ impl Binder<'_> {
                     "FILTER is not implemented for non-aggregate window functions",
                 ));
             }
+            self.note_call_of(call.name);
             let (args, result) = self.window_args(call.name, &plain, args, result)?;
             return Ok(window(WindowFunction::Plain(plain), args, result));
         }

@@ -65,7 +65,10 @@ impl Definer {
         target: Option<DataType>,
         context: &PlanContext<'_>,
     ) -> Result<Definition> {
-        self.define(expr.clone(), context, |binder, expr| binder.over_columns(expr, columns, target).map(drop))
+        self.define(expr.clone(), context, |binder, expr| {
+            binder.over_columns(expr, columns, target)?;
+            binder.require_noted_calls()
+        })
     }
 
     /// Binds a condition of a policy.

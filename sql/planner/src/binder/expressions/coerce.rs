@@ -114,6 +114,7 @@ impl Binder<'_> {
 
     /// A cast that is allowed, done at once on literals.
     fn cast(&mut self, scalar: Scalar, to: DataType, context: Context) -> Scalar {
+        self.note_restricted(|catalog| catalog.restricted_for_cast(scalar.data_type(), to));
         let cast = Scalar::Cast { expr: Box::new(scalar), to, explicit: context == Context::Explicit };
         fold_cast(cast, &self.context.eval)
     }

@@ -134,6 +134,7 @@ impl Binder<'_> {
         resolved: &resolve::ResolvedTable,
         given: Vec<Scalar>,
     ) -> Result<Vec<Scalar>> {
+        self.note_call(&resolved.function);
         if given.first().is_some_and(|model| model.data_type().is_domain()) && resolved.function.needs_model_row() {
             return Err(SqlError::unsupported(format!("{} of a domain", resolved.function.name())));
         }

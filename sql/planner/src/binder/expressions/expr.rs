@@ -275,6 +275,7 @@ impl Binder<'_> {
 
     /// A resolved call: arguments coerced, folded when constant.
     pub(crate) fn call(&mut self, resolved: resolve::Resolved, args: Vec<Scalar>) -> Result<Scalar> {
+        self.note_call(&resolved.function);
         // These functions change the fields of a row, which must then obey its domain again.
         let domain = args.first().map(Scalar::data_type).filter(|of| {
             of.is_domain()

@@ -26,6 +26,7 @@ pub struct ScalarColumns<'a> {
 /// Binds an SQL expression over a row of `columns`; column *i* becomes [`Expr::Column`] *i*. With a
 /// `target`, the result is coerced to it as in an assignment (42804 when it cannot be). Subqueries,
 /// aggregates and parameters are refused, as in defaults and CHECK. `collations` are the COLLATE clauses of the first columns.
+/// 42501 if the current role may not execute one of its built-in functions.
 pub fn bind_scalar(
     expr: &ast::Expr,
     columns: ScalarColumns<'_>,
@@ -33,7 +34,10 @@ pub fn bind_scalar(
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<Expr> {
-    let (scalar, _) = bind_columns(expr, columns, collations, target, context)?;
+    let mut binder = Binder::for_row(collations, context);
+    let mut scalar = binder.over_columns(expr, columns, target)?;
+    binder.apply_collations_in(&mut scalar)?;
+    binder.require_noted_calls()?;
     let ids: Vec<usize> = (0..columns.columns.len()).collect();
     lower_over(&scalar, &ids, context)
 }
@@ -60,26 +64,16 @@ fn bind_table_columns(
     context: &PlanContext<'_>,
 ) -> Result<(Scalar, OutputCollation)> {
     let (columns, collations) = columns_of(table);
-    bind_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, &collations, target, context)
+    let mut binder = Binder::for_row(&collations, context);
+    let mut scalar = binder.over_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, target)?;
+    let collation = binder.apply_collations_in(&mut scalar)?;
+    Ok((scalar, collation))
 }
 
 /// The names and types of a table's columns, and their collations.
 fn columns_of(table: &Table) -> (Vec<(String, DataType)>, Vec<Option<Oid>>) {
     let name = |column: &Column| if column.dropped { String::new() } else { column.name.clone() };
     table.columns.iter().map(|column| ((name(column), column.data_type), column.collation)).unzip()
-}
-
-fn bind_columns(
-    expr: &ast::Expr,
-    columns: ScalarColumns<'_>,
-    collations: &[Option<Oid>],
-    target: Option<DataType>,
-    context: &PlanContext<'_>,
-) -> Result<(Scalar, OutputCollation)> {
-    let mut binder = Binder::for_row(collations, context);
-    let mut scalar = binder.over_columns(expr, columns, target)?;
-    let collation = binder.apply_collations_in(&mut scalar)?;
-    Ok((scalar, collation))
 }
 
 impl<'c> Binder<'c> {

@@ -94,6 +94,7 @@ impl<'c> Binder<'c> {
         let mut args = vec![value, modifier, Scalar::bool(context == Context::Explicit)];
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         let function = scalar_function(self.stored_catalog(), oid, &types)?;
+        self.note_call(&function);
         args.truncate(function.args().len());
         let data_type = function.signature().result;
         let call = Scalar::Call { function, args, data_type };

@@ -277,9 +277,7 @@ impl Binder<'_> {
                 self.depends_on(view.oid);
                 let ids: Vec<ColumnId> =
                     view.columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
-                if !view.readable_by_all() {
-                    self.accesses.open(view.oid, ids.clone(), &[Privilege::Select]);
-                }
+                self.accesses.open(view.oid, ids.clone(), &[Privilege::Select]);
                 let columns =
                     view.columns.iter().zip(&ids).map(|((name, _), id)| ((*name).to_owned(), self.columns.scalar(*id)));
                 let columns = columns.collect();
@@ -367,6 +365,7 @@ impl Binder<'_> {
             else {
                 continue;
             };
+            self.note_call(&resolved.function);
             let args = vec![self.coerce(array, resolved.args[0], alluvium_types::cast::CastContext::Implicit)?];
             let column = self.columns.add(resolved.columns[0], "unnest");
             let element = self.columns.scalar(column);
@@ -444,6 +443,7 @@ impl Binder<'_> {
         if args.as_ref().is_some_and(Vec::is_empty)
             && let Some(BuiltinForm::View(view)) = form
         {
+            self.note_call_of(&function_name);
             if let Some(added) = crate::binder::calls::builtin_form::added_column(view) {
                 let (rel, names) = self.relation(&QualifiedName::system(view, expr.pos), None, false)?;
                 let columns = names.visible().into_iter().filter(|(name, _)| name != added).collect();

@@ -30,6 +30,7 @@ impl Binder<'_> {
         alias: Option<&Alias>,
         scope: &Scope<'_>,
     ) -> Result<(Rel, Namespace)> {
+        self.note_call_of(name);
         let (wanted, from) = match (name.contains("populate"), exprs) {
             (true, [base, from]) => (self.columns_of_base(base, definitions, scope)?, from),
             (false, [from]) => (self.defined_columns(definitions)?, from),

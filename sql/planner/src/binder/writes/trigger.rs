@@ -71,7 +71,9 @@ impl Definer {
                 "cannot use subquery in trigger WHEN condition",
             ));
         }
-        let (condition, [old, new]) = Binder::new(context).trigger_condition(expr, table)?;
+        let mut binder = Binder::new(context);
+        let (condition, [old, new]) = binder.trigger_condition(expr, table)?;
+        binder.require_noted_calls()?;
         if trigger.timing == TriggerTiming::Before {
             expr.walk(&mut NoNewTableOid)?;
         }

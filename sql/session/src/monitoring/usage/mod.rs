@@ -200,12 +200,9 @@ impl SessionContext {
         Datum::text("")
     }
 
-    /// `pg_stat_reset()` and the like. 42501 unless the role is a superuser.
+    /// `pg_stat_reset()` and the like. 42501 unless the role may execute the function.
     pub(crate) fn reset_usage(&self, function: F, args: &[Datum]) -> Result<Datum> {
-        if !self.catalog()?.is_superuser(self.role()) {
-            let message = format!("permission denied for function {function}");
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
+        self.catalog()?.require_built_in_call(self.role(), function.name(), args.len())?;
         match args {
             [Datum::Text(target)] => self.reset_shared(target)?,
             [Datum::Oid(relation)] => self.reset_relations(Some(*relation)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::StatementMode;
-use alluvium_catalog::{Oid, Subscription, denied};
+use alluvium_catalog::{Oid, Subscription};
 use alluvium_storage::Lsn;
 use alluvium_types::Datum;
 
@@ -42,7 +42,7 @@ fn wrong_state(name: &str, problem: &str) -> SqlError {
 impl SessionContext {
     /// `alluvium_hold`. Without a position it stops after the transaction that is being applied. An error ends the hold.
     pub(crate) fn hold_subscription(&self, name: &str, until: Option<Lsn>) -> Result<Datum> {
-        let oid = self.subscription_for("alluvium_hold", name)?;
+        let oid = self.subscription_for(("alluvium_hold", 1 + usize::from(until.is_some())), name)?;
         let monitor = self.server.subscription_monitors.of(oid);
         {
             let mut monitor = monitor.lock();
@@ -58,14 +58,12 @@ impl SessionContext {
 
     /// `alluvium_release`: whether this session had a hold.
     pub(crate) fn release_subscription(&self, name: &str) -> Result<Datum> {
-        let monitor = self.server.subscription_monitors.of(self.subscription_for("alluvium_release", name)?);
+        let monitor = self.server.subscription_monitors.of(self.subscription_for(("alluvium_release", 1), name)?);
         Ok(Datum::Bool(monitor.lock().release(self.activity.process)))
     }
 
-    fn subscription_for(&self, function: &str, name: &str) -> Result<Oid> {
-        if !self.catalog()?.is_superuser(self.role()) {
-            return Err(denied("function", function));
-        }
+    fn subscription_for(&self, (function, argument_count): (&str, usize), name: &str) -> Result<Oid> {
+        self.catalog()?.require_built_in_call(self.role(), function, argument_count)?;
         self.refuse_during_recovery(function)?;
         let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("subscription \"{name}\" does not exist"));
         Ok(self.catalog()?.subscription_by_name(name).ok_or_else(missing)?.oid)

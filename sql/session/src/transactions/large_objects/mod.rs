@@ -108,11 +108,11 @@ impl Call<'_> {
             (F::HasLargeobjectPrivilege, [role @ .., Datum::Oid(oid), Datum::Text(privileges)]) => {
                 self.has_privilege(role.first().unwrap_or(&Datum::Oid(context.role())), *oid, privileges)
             }
-            (F::LoImport | F::LoExport, _) if !context.catalog()?.is_superuser(context.role()) => {
-                Err(denied("function", self.function.name()))
+            (F::LoImport | F::LoExport, args) => {
+                context.catalog()?.require_built_in_call(context.role(), self.function.name(), args.len())?;
+                Err(SqlError::unsupported(format!("server-side {}()", self.function))
+                    .with_hint("Use the client's functions, such as \\lo_import and \\lo_export of psql."))
             }
-            (F::LoImport | F::LoExport, _) => Err(SqlError::unsupported(format!("server-side {}()", self.function))
-                .with_hint("Use the client's functions, such as \\lo_import and \\lo_export of psql.")),
             _ => Err(SqlError::internal(format!("{}() has arguments of other types", self.function))),
         }
     }

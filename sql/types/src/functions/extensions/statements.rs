@@ -13,7 +13,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
         session(F::PgStatStatementsReset, &[], T::VOID).volatile(),
         session(F::PgStatStatementsReset, &[T::OID, T::OID, T::INT8], T::VOID).volatile(),
     ]],
-    oids: Oids { functions: "pg_stat_statements_reset 9090() 9091(oid,oid,int8)", ..Oids::NONE },
+    oids: Oids { functions: "pg_stat_statements_reset 9091(oid,oid,int8)", ..Oids::NONE },
     ..AvailableExtension::new(
         "pg_stat_statements",
         "1.10",
