@@ -45,6 +45,19 @@ pub enum Dependent {
     DomainCheck(Oid, Oid),
 }
 
+impl Dependent {
+    /// The OID of the catalog row that holds it.
+    pub fn row(self) -> Oid {
+        use Dependent::*;
+        match self {
+            Query(oid) | Function(oid) | Operator(oid) | Cast(oid) | Typed(oid) | Domain(oid) => oid,
+            Column(oid, _) | Default(oid, _) | Generated(oid, _) | Attribute(oid, _) => oid,
+            Check(oid, _) | Index(oid, _) | Policy(oid, _) | Statistics(oid, _) | Trigger(oid, _) => oid,
+            DomainCheck(oid, _) => oid,
+        }
+    }
+}
+
 /// An edge of the graph.
 pub type Edge = (Dependent, Dependency);
 

@@ -160,13 +160,11 @@ fn not_kept(work: &DdlTransaction<'_>, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The OID of a constraint, with its table locked. NOT NULL and NOT ENFORCED constraints have none.
+/// The OID of a constraint, with its table locked. NOT NULL constraints have none.
 fn constraint(work: &mut DdlTransaction<'_>, table: &QualifiedName, name: &str) -> Result<Option<Oid>> {
     let table = work.lock_table(table, TableLockMode::ShareUpdateExclusive)?;
     let oid = constraint_oid(&table, name);
-    if crate::constraints::not_null::find(&table, name).is_some()
-        || table.marks.unenforced.iter().any(|own| own == name)
-    {
+    if crate::constraints::not_null::find(&table, name).is_some() {
         return Ok(oid);
     }
     oid.map(Some).ok_or_else(|| {

@@ -191,6 +191,7 @@ fn run(
             reach: Default::default(),
             outcome: Default::default(),
             owner_search_path: None,
+            deferred_rechecks: None,
         };
         let tag = dispatch_and_collect(statement, &mut inner)?;
         inner.lock_published_tables(statement, &work.catalog)?;

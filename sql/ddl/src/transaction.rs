@@ -38,6 +38,8 @@ pub(super) struct DdlTransaction<'a> {
     pub outcome: Outcome,
     /// The search path of a query that runs as another role than the statement.
     pub owner_search_path: Option<Vec<String>>,
+    /// Present while one statement changes the types of several columns.
+    pub deferred_rechecks: Option<super::tables::retyped::Rechecks>,
 }
 
 /// The store's statement for the current step of a DDL statement. `None` once the next one has failed to begin.
@@ -94,6 +96,7 @@ impl<'a> DdlTransaction<'a> {
             reach: Cell::default(),
             outcome: Outcome::default(),
             owner_search_path: None,
+            deferred_rechecks: None,
         })
     }
 
@@ -143,10 +146,10 @@ impl<'a> DdlTransaction<'a> {
 
     /// Writes an object of the session's database.
     pub fn put(&mut self, object: Object) -> Result<()> {
-        let before = self.attributes_before(&object);
+        let before = self.attributes_before(&object).map(|before| (before, Arc::clone(&self.catalog)));
         let database = self.context.database;
         self.journaled(object.key(database), |work| work.put_in(database, object))?;
-        before.map_or(Ok(()), |before| self.follow_attributes(&before))
+        before.map_or(Ok(()), |(before, old)| self.follow_attributes(&before, &old))
     }
 
     /// Writes an object of any database.
@@ -464,16 +467,17 @@ impl<'a> DdlTransaction<'a> {
         }
     }
 
-    /// The type that a type name means, locked against being dropped.
+    /// [`Self::named_type`] for the definition of an object, which takes USAGE.
     pub fn data_type(&mut self, name: &TypeName) -> Result<DataType> {
-        let built_in = existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog));
-        if let Ok(found) = built_in {
-            self.require_type_usage(found)?;
-        }
-        built_in.or_else(|error| {
+        let found = self.named_type(name)?;
+        self.require_type_usage(found).map(|()| found)
+    }
+
+    /// The type that a type name means, locked against being dropped.
+    pub fn named_type(&mut self, name: &TypeName) -> Result<DataType> {
+        existing_built_in_type(name, self.context.search_path, || Some(&*self.catalog)).or_else(|error| {
             let Some(found) = self.custom_type_of(name) else { return Err(self.place(error, name.name.pos)) };
             self.require_usage(&qualified(&name.name, self)?)?;
-            self.require_type_usage(found)?;
             found.defining_object().map_or(Ok(()), |object| self.lock(object, TableLockMode::AccessShare))?;
             self.refresh()?;
             self.custom_type_of(name).filter(|again| again.same_type(found)).ok_or(error)

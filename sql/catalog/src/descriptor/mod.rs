@@ -1,5 +1,6 @@
 //! Descriptors of catalog objects. They are immutable; a change makes a new one.
 
+mod constraint;
 pub(crate) mod derived;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
+pub use self::constraint::{Check, ForeignKey};
 use super::relations::extended_statistics::StatisticsObject;
 use super::relations::statistics::TableStatistics;
 use super::relations::tuning::{ColumnTuning, Locale, TableMarks};
@@ -372,6 +374,9 @@ pub struct IndexExpression {
     pub definition: Definition,
     /// Type of its values.
     pub data_type: DataType,
+    /// SET STATISTICS.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub statistics_target: Option<i32>,
 }
 
 /// The access method of an index. All are stored as B-trees: of values, their hashes, or their terms.
@@ -534,53 +539,6 @@ impl IndexColumn {
     pub fn expression(&self) -> Option<usize> {
         self.column.checked_sub(FIRST_EXPRESSION)
     }
-}
-
-/// A CHECK constraint.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Check {
-    /// `pg_constraint.oid`
-    pub oid: Oid,
-    /// Constraint name.
-    pub name: String,
-    /// The condition.
-    pub expression: Definition,
-    /// NOT VALID: rows that were there before have not been checked.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub not_valid: bool,
-}
-
-/// A FOREIGN KEY constraint: every row's columns are NULL or the key of a row of another table.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ForeignKey {
-    /// `pg_constraint.oid`
-    pub oid: Oid,
-    /// Constraint name.
-    pub name: String,
-    /// Positions in [`Table::columns`] of the referencing table.
-    pub columns: Vec<usize>,
-    /// The referenced table; may be the same.
-    pub parent: Oid,
-    /// Positions in the referenced table, in the order of `columns`.
-    pub parent_columns: Vec<usize>,
-    /// The primary key's or unique index' OID that makes the referenced columns a key.
-    pub parent_index: Oid,
-    /// PERIOD: the last column is a range, which the referenced rows that agree in the other columns must cover together.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub has_period: bool,
-    /// MATCH FULL: some columns may be NULL only if all are.
-    pub match_full: bool,
-    pub on_delete: ForeignKeyAction,
-    /// The columns that ON DELETE SET NULL or SET DEFAULT sets; empty: all of `columns`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub set_columns: Vec<usize>,
-    pub on_update: ForeignKeyAction,
-    /// When it is checked.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub deferral: Deferral,
-    /// NOT VALID: rows that were there before have not been checked.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub not_valid: bool,
 }
 
 /// When a constraint is checked.

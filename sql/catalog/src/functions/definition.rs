@@ -188,7 +188,7 @@ impl Deparser<'_> {
                 format!(
                     "CHECK ({condition}){}{}",
                     if is_private { " NO INHERIT" } else { "" },
-                    not_valid(check.not_valid)
+                    validity(check.not_valid, check.not_enforced)
                 )
             }
         })
@@ -244,7 +244,7 @@ impl Deparser<'_> {
         if !key.set_columns.is_empty() {
             _ = write!(text, " ({})", column_list(table, key.set_columns.iter().copied()));
         }
-        text + key.deferral.sql() + not_valid(key.not_valid)
+        text + key.deferral.sql() + validity(key.not_valid, key.not_enforced)
     }
 
     /// The default of a column, or its expression if it is generated.
@@ -370,8 +370,12 @@ fn constraints_of(table: &Table) -> impl Iterator<Item = (&str, (Oid, Deferral))
     primary.chain(unique).chain(checks).chain(keys).chain(triggers)
 }
 
-fn not_valid(not_valid: bool) -> &'static str {
-    if not_valid { " NOT VALID" } else { "" }
+fn validity(not_valid: bool, not_enforced: bool) -> &'static str {
+    match (not_valid, not_enforced) {
+        (_, true) => " NOT ENFORCED",
+        (true, false) => " NOT VALID",
+        (false, false) => "",
+    }
 }
 
 /// The collation, operator class and order that follow a column of an index.

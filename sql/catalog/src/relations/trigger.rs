@@ -173,8 +173,8 @@ impl Trigger {
 impl Table {
     /// Whether a foreign key is enforced for changes of this table, which is either of its two. PostgreSQL does that with
     /// internal triggers, so the same switches apply.
-    pub fn enforces_key(&self, constraint: Oid, in_replica: bool) -> bool {
-        !in_replica && !self.disabled_keys.contains(&constraint)
+    pub fn enforces_key(&self, key: &crate::ForeignKey, in_replica: bool) -> bool {
+        !key.not_enforced && !in_replica && !self.disabled_keys.contains(&key.oid)
     }
 
     /// The constraint of the constraint trigger with this name.

@@ -41,9 +41,6 @@ pub struct TableMarks {
     /// UNLOGGED. The rows are logged all the same, but their changes are not captured.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unlogged: bool,
-    /// The names of NOT ENFORCED constraints, of which nothing else is kept.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unenforced: Vec<String>,
     /// The indexes whose `indisready` has been set to false. They are maintained and used all the same.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unready: Vec<Oid>,

@@ -70,6 +70,8 @@ pub enum CastMethod {
     Function(Oid),
     /// `WITH INOUT`
     Text,
+    /// `WITHOUT FUNCTION`, between types whose values are their text. It converts like [`CastMethod::Text`].
+    Binary,
 }
 
 fn edges(own: Dependent, types: &[DataType], function: Option<Oid>) -> Vec<Edge> {
@@ -94,7 +96,7 @@ impl Cast {
     pub fn function(&self) -> Option<Oid> {
         match self.method {
             CastMethod::Function(oid) => Some(oid),
-            CastMethod::Text => None,
+            CastMethod::Text | CastMethod::Binary => None,
         }
     }
 

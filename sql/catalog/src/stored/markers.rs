@@ -1,4 +1,4 @@
-//! Markers in stored text for what is shown and has no effect on binding. Their spelling is part of the catalog's format.
+//! Markers in stored text that have no effect on binding. Their spelling is part of the catalog's format.
 
 use alluvium_base::error::Result;
 use alluvium_syntax::VisitorMut;
@@ -6,9 +6,11 @@ use alluvium_syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, 
 use alluvium_types::DataType;
 
 use super::identity;
+use crate::Oid;
 
 const CAST: &str = "#cast";
 const USING: &str = "#using";
+const ROW: &str = "#row";
 
 fn marker(name: &str, args: Vec<Argument>) -> Expr {
     ExprKind::Call(Box::new(Call { args, ..Call::new(QualifiedName::new(None, name), Vec::new()) })).into()
@@ -57,6 +59,18 @@ pub(super) fn plain_operand(mut expr: Expr) -> Expr {
     }
 }
 
+/// Marks `ROW(…)` or a function in FROM whose fields or columns are the attributes of a composite type or a relation.
+pub fn row(object: Oid, expr: Expr) -> Expr {
+    let values = [Literal::Integer(object.into()).into(), expr];
+    marker(ROW, values.into_iter().map(|value| Argument { name: None, value }).collect())
+}
+
+/// The expression that [`row`] has marked for this object.
+pub(super) fn row_of(expr: &mut Expr, object: Oid) -> Option<&mut Expr> {
+    let [own, marked] = arguments(expr, ROW)?.as_mut_slice() else { return None };
+    (own.value.as_literal() == Some(&Literal::Integer(object.into()))).then_some(&mut marked.value)
+}
+
 /// The condition of a join with USING or NATURAL: the equality of each column. Without the names it is always shown with ON.
 pub fn using(equalities: Vec<(Ident, Expr)>, keeps_names: bool) -> Expr {
     let argument = |(name, value)| Argument { name: keeps_names.then_some(name), value };
@@ -81,6 +95,8 @@ impl VisitorMut for Unmark {
                 ExprKind::Cast { operand, .. } if !self.shows_casts => *operand,
                 kind => kind.into(),
             };
+        } else if let Some(marked) = arguments(expr, ROW).and_then(Vec::pop) {
+            *expr = marked.value;
         } else if let Some(equalities) = arguments(expr, USING) {
             let mut terms: Vec<Expr> = equalities.drain(..).map(|equality| equality.value).collect();
             *expr = if terms.len() == 1 { terms.remove(0) } else { ExprKind::And(terms).into() };

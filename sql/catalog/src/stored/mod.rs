@@ -11,6 +11,7 @@
 //! | `*` | the columns that it stood for |
 //! | USING, NATURAL | `ON "#using"(name => left = right)` |
 //! | implicit cast | `"#cast"(operand::type)`, for display only |
+//! | `ROW(…)` of a named type; a function of one WITH ORDINALITY | `"#row"(16400, …)`, so that it can follow its attributes |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
 //! | enum, domain, user-defined collation | `"#16400"` |
 //! | built-in function | `pg_catalog.name`; its typed arguments select the signature |
@@ -29,6 +30,7 @@ mod equivalents;
 pub mod identity;
 pub mod markers;
 mod names;
+mod type_change;
 mod using;
 
 use alluvium_base::error::Result;
@@ -42,6 +44,7 @@ pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
 pub use names::{UniqueNames, entries, own_entries};
 use serde::{Deserialize, Serialize};
+pub use type_change::TypeChange;
 
 use super::{Catalog, FIRST_USER_OID, Oid, Table};
 
@@ -70,9 +73,11 @@ pub enum Dependency {
     Regclass(Oid),
     /// A user-defined type, or the row type of a relation.
     Type(Oid),
-    /// The list of attributes of a composite type or a relation, for which values are given by position; or the
-    /// labels of an enum, which a constant of another type has by name.
+    /// The list of attributes of a composite type or a relation, where the text relies on their positions and cannot follow a change.
     Attributes(Oid),
+    /// A type or a relation whose values the text spells out, by the positions of attributes or the names of labels. A
+    /// [`TypeChange`] keeps it up to date.
+    Values(Oid),
     /// The primary key of a table, which lets a grouped query select columns that it does not group by.
     PrimaryKey(Oid),
     /// A text search configuration or dictionary.
@@ -95,7 +100,7 @@ impl Dependency {
         match *self {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
             Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
-            Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
+            Self::Attributes(oid) | Self::Values(oid) | Self::PrimaryKey(oid) => Some(oid),
             Self::TextSearch(oid) | Self::Collation(oid) => Some(oid),
             Self::Type(oid) => Some(alluvium_types::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
@@ -229,7 +234,7 @@ impl Definition {
             }
             _ => None,
         };
-        name.or(cast_to.filter(|name| !name.starts_with('#')))
+        name.into_iter().chain(cast_to).find(|name| !name.starts_with('#'))
     }
 }
 

@@ -63,7 +63,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
             return Some((column(table, at), "a"));
         }
         (&Dependency::OwnColumn(at), Dependent::Generated(table, _)) => column(table, at),
-        (Dependency::OwnColumn(_) | Dependency::Attributes(_), _) => return None,
+        (Dependency::OwnColumn(_) | Dependency::Attributes(_) | Dependency::Values(_), _) => return None,
         (&Dependency::Relation(oid), Dependent::Trigger(..)) => return Some((relation(oid), "a")),
         (&Dependency::Relation(oid), Dependent::Policy(table, policy)) => {
             let policy = catalog.table(table)?.row_security.policies.iter().find(|known| known.oid == policy)?;

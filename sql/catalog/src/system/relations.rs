@@ -345,6 +345,10 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 index.columns().iter().map(|column| index.attribute(column)).chain(included).collect();
             for (at, (name, data_type)) in columns.iter().enumerate() {
                 add_plain(rows, index.oid(), at, name, *data_type, false);
+                let key = index.index.as_ref().and_then(|own| own.expressions.get(own.columns.get(at)?.expression()?));
+                if let Some(target) = key.and_then(|key| key.statistics_target) {
+                    rows.amend("attstattarget", Datum::Int4(target));
+                }
                 if let Some(of_type) = context.catalog.type_collation(*data_type).filter(|_| at < index.columns().len())
                 {
                     rows.amend("attcollation", Datum::Oid(index.collation(at, of_type)));

@@ -110,7 +110,7 @@ fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, O
             let (at, _, data_type) = catalog.attributes(oid)?.into_iter().find(|(at, ..)| at == position)?;
             return Some(vec![(at, Some(data_type))]);
         }
-        Dependency::Attributes(_) => {
+        Dependency::Attributes(_) | Dependency::Values(_) => {
             return Some(catalog.attributes(oid)?.into_iter().map(|(at, ..)| (at, None)).collect());
         }
         Dependency::PrimaryKey(_) => catalog.table(oid).is_some_and(|table| table.has_primary_key()),

@@ -31,7 +31,25 @@ pub(crate) enum ConstraintKind {
     PrivateCheck(Box<Expr>),
     ForeignKey(NewForeignKey),
     /// A check or a foreign key that is NOT ENFORCED.
-    Unenforced,
+    Unenforced(Box<ConstraintKind>),
+}
+
+impl ConstraintKind {
+    /// The same, NOT ENFORCED if `not_enforced`.
+    pub fn lapsed(self, not_enforced: bool) -> Self {
+        if not_enforced { Self::Unenforced(Box::new(self)) } else { self }
+    }
+
+    /// Its place among the constraints of a new table. Keys come first, so that a generated CHECK name never takes a key's.
+    pub fn rank(&self) -> u8 {
+        match self {
+            Self::PrimaryKey(..) => 0,
+            Self::Unique(..) | Self::Exclusion(..) => 1,
+            Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => 2,
+            Self::ForeignKey(_) => 3,
+            Self::Unenforced(kind) => kind.rank(),
+        }
+    }
 }
 
 /// A PRIMARY KEY or UNIQUE constraint as written.
@@ -50,9 +68,6 @@ impl NewConstraint {
     /// A table constraint or, with `column`, a key, check or reference behind a column.
     pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
         let name = constraint.name.as_ref().map(|name| name.name.clone());
-        if constraint.attributes.enforced == Some(false) {
-            return Ok(Self { name, kind: ConstraintKind::Unenforced });
-        }
         let is_private = constraint.attributes.no_inherit;
         if !matches!(constraint.kind, ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_)) {
             refuse_unsupported_attributes(&constraint.attributes)?;
@@ -95,7 +110,7 @@ impl NewConstraint {
             }
             other => return Err(SqlError::internal(format!("{other:?} belongs to the definition of a column"))),
         };
-        Ok(Self { name, kind })
+        Ok(Self { name, kind: kind.lapsed(constraint.attributes.enforced == Some(false)) })
     }
 }
 
@@ -126,15 +141,9 @@ pub(crate) fn deferral(attributes: &ConstraintAttributes) -> Deferral {
     }
 }
 
-/// 0A000 for NO INHERIT and NOT ENFORCED.
+/// 0A000 for NO INHERIT.
 pub(crate) fn refuse_unsupported_attributes(attributes: &ConstraintAttributes) -> Result<()> {
-    match attributes {
-        ConstraintAttributes { no_inherit: true, .. } => {
-            Err(SqlError::unsupported("NO INHERIT for this kind of constraint"))
-        }
-        ConstraintAttributes { enforced: Some(false), .. } => Err(SqlError::unsupported("a NOT ENFORCED constraint")),
-        _ => Ok(()),
-    }
+    if attributes.no_inherit { Err(SqlError::unsupported("NO INHERIT for this kind of constraint")) } else { Ok(()) }
 }
 
 /// Positions of a key's columns, and of those that it only includes.
@@ -177,9 +186,11 @@ impl DdlTransaction<'_> {
                 let at = crate::tables::alter_table::position(table, &column)?;
                 self.attach_not_null(table, at, constraint.name)?;
             }
-            ConstraintKind::Unenforced => {
-                self.warning(format!("a NOT ENFORCED constraint of table \"{}\" is not kept", table.name));
-                table.marks.unenforced.extend(constraint.name);
+            ConstraintKind::Unenforced(kind) => {
+                let (checks, keys) = (table.checks.len(), table.foreign_keys.len());
+                self.attach_constraint(table, NewConstraint { name: constraint.name, kind: *kind })?;
+                table.checks[checks..].iter_mut().for_each(|own| (own.not_enforced, own.not_valid) = (true, true));
+                table.foreign_keys[keys..].iter_mut().for_each(|own| (own.not_enforced, own.not_valid) = (true, true));
             }
             ConstraintKind::PrimaryKey(key) => {
                 let deferral = key.deferral;
@@ -228,7 +239,8 @@ impl DdlTransaction<'_> {
                 };
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
-                table.checks.push(Check { oid: self.allocate_oid_in(table.oid)?, name, expression, not_valid: false });
+                let oid = self.allocate_oid_in(table.oid)?;
+                table.checks.push(Check { oid, name, expression, not_valid: false, not_enforced: false });
             }
             ConstraintKind::Exclusion(written, deferral) => {
                 self.attach_exclusion(table, constraint.name, &written, deferral)?
@@ -335,7 +347,7 @@ pub(crate) fn find_constraint(table: &Table, name: &str) -> Option<FoundConstrai
     table.checks.iter().position(|check| check.name == name).map(FoundConstraint::Check)
 }
 
-/// The OID of a table's constraint. NOT NULL and NOT ENFORCED constraints have none.
+/// The OID of a table's constraint. NOT NULL constraints have none.
 pub(crate) fn constraint_oid(table: &Table, name: &str) -> Option<Oid> {
     match find_constraint(table, name) {
         Some(FoundConstraint::PrimaryKey) => table.primary_key.as_ref().map(|key| key.constraint_oid),

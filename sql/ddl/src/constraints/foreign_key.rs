@@ -284,6 +284,7 @@ impl DdlTransaction<'_> {
             on_update: new.on_update,
             deferral: new.deferral,
             not_valid: false,
+            not_enforced: false,
         });
         Ok(())
     }
@@ -291,6 +292,9 @@ impl DdlTransaction<'_> {
     /// 23503 when a row refers to what is not there. The step is at the newest snapshot, and the referenced
     /// table is locked against writers.
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
+        if constraint.not_enforced {
+            return Ok(());
+        }
         for partition in self.catalog.children(table.oid) {
             let part = partition.foreign_keys.iter().find(|key| partition.attached_to(key.oid) == Some(constraint.oid));
             part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;

@@ -346,7 +346,7 @@ impl DdlTransaction<'_> {
             None => {
                 let definition = self.define_over(expr, table, None)?;
                 let data_type = self.indexed_type(&definition, table)?;
-                index.expressions.push(IndexExpression { definition, data_type });
+                index.expressions.push(IndexExpression { definition, data_type, statistics_target: None });
                 IndexColumn::of_expression(index.expressions.len() - 1, descending, nulls_first)
             }
         };

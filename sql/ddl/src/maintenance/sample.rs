@@ -129,6 +129,8 @@ pub(super) fn sample_table(
 fn share_of_leaves(work: &DdlTransaction<'_>, table: &Table, sources: &[&Table], limits: SampleLimits) -> Result<f64> {
     let targets = table.live_columns().map(|(_, column)| column.tuning.statistics_target.filter(|target| *target >= 0));
     let targets = targets.chain(table.statistics_objects.iter().filter_map(|object| object.target).map(Some));
+    let keys = table.indexes.iter().flat_map(|index| &index.expressions);
+    let targets = targets.chain(keys.filter_map(|key| key.statistics_target).map(Some));
     let target = targets.map(|target| target.map_or(TARGET as f64, f64::from)).fold(1.0, f64::max);
     let mut pages = 0.0;
     for source in sources {

@@ -61,6 +61,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateAggregate)
     if let Some(detail) = undecided_by(&inputs, result) {
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "cannot determine result data type").with_detail(detail));
     }
+    work.require_type_usage(result)?;
     let (moving, inverse) = moving_mode(work, &attributes, &inputs, result)?.unzip();
     let combine = attributes.name("combinefunc")?.map(|name| work.support_function(&name, &[steps.state_type; 2]));
     let combine = combine.transpose()?.map(|found| found.oid);
@@ -95,8 +96,7 @@ fn define_parameters(
                 _ if parameter.data_type.base == BaseType::Any => {
                     Err(SqlError::unsupported("an aggregate over \"any\""))
                 }
-                ParameterMode::In => add_parameter(function, parameter),
-                ParameterMode::Variadic => Err(SqlError::unsupported("a VARIADIC aggregate")),
+                ParameterMode::In | ParameterMode::Variadic => add_parameter(function, parameter),
                 _ => Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "aggregates cannot have output arguments")),
             }
         }),

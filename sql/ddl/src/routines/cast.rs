@@ -7,7 +7,7 @@ use alluvium_catalog::{Cast, CastMethod, Oid, RoutineKind};
 use alluvium_syntax::ast::{self, CreateCast, ObjectAddress, ObjectKind, RoutineSignature, TypeName};
 use alluvium_types::cast::{CastContext, cast_context};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::{Category, DataType};
+use alluvium_types::{BaseType, Category, DataType};
 
 use super::routine::Found;
 use crate::drop::Target;
@@ -19,7 +19,7 @@ fn invalid(message: &str) -> SqlError {
 
 /// The two types of a cast, of which the current role must own one.
 fn own_types(work: &mut DdlTransaction<'_>, from: &TypeName, to: &TypeName) -> Result<(DataType, DataType)> {
-    let (source, target) = (work.signature_type(from, false)?, work.signature_type(to, false)?);
+    let (source, target) = (work.address_type(from, false)?, work.address_type(to, false)?);
     let catalog = &work.catalog;
     let owner = |object: Oid| {
         catalog.custom_type(object).map(|it| it.owner).or_else(|| Some(catalog.relation_by_oid(object)?.owner()))
@@ -42,6 +42,7 @@ fn shown(work: &DdlTransaction<'_>, source: DataType, target: DataType) -> Strin
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> Result<()> {
     let (source, target) = own_types(work, &statement.from, &statement.to)?;
     for (side, data_type) in [("source", source), ("target", target)] {
+        work.require_type_usage(data_type)?;
         if data_type.category() == Category::Pseudo && !data_type.is_composite() || data_type.is_unknown() {
             let message = format!("{side} data type {} is a pseudo-type", data_type.builtin_name());
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -56,7 +57,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     let method = match &statement.method {
         ast::CastMethod::Function(signature) => CastMethod::Function(function(work, signature, source, target)?),
         ast::CastMethod::Text => CastMethod::Text,
-        ast::CastMethod::Binary => return Err(SqlError::unsupported("a cast WITHOUT FUNCTION")),
+        ast::CastMethod::Binary => require_same_form(work, source, target).map(|()| CastMethod::Binary)?,
     };
     if source == target {
         return Err(invalid("source data type and target data type are the same"));
@@ -85,6 +86,27 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max();
     let oid = work.allocate_oid_in(newest_used.unwrap_or(0))?;
     work.put(Object::Cast(Cast { oid, ..cast }))
+}
+
+/// The checks of a cast WITHOUT FUNCTION. Its result in PostgreSQL depends on the stored forms there, so it is 0A000 unless both are text.
+fn require_same_form(work: &DdlTransaction<'_>, source: DataType, target: DataType) -> Result<()> {
+    work.current_role()?.require_superuser("must be superuser to create a cast WITHOUT FUNCTION")?;
+    let either = |is_meant: fn(DataType) -> bool| is_meant(source) || is_meant(target);
+    let is_text = |of: DataType| {
+        matches!(of.base, BaseType::Text | BaseType::Varchar | BaseType::Citext | BaseType::Json | BaseType::Xml)
+    };
+    Err(match () {
+        () if source.length() != target.length() => {
+            invalid("source and target data types are not physically compatible")
+        }
+        () if either(|of| of.is_composite()) => invalid("composite data types are not binary-compatible"),
+        () if either(|of| of.array) => invalid("array data types are not binary-compatible"),
+        () if either(|of| of.is_domain()) => invalid("domain data types must not be marked binary-compatible"),
+        () if either(|of| of.base == BaseType::Enum) => invalid("enum data types are not binary-compatible"),
+        () if is_text(source) && is_text(target) => return Ok(()),
+        () => SqlError::unsupported(format!("a {} WITHOUT FUNCTION", shown(work, source, target)))
+            .with_hint("Use WITH INOUT, or a function."),
+    })
 }
 
 /// The function of a new cast.

@@ -130,7 +130,7 @@ pub(crate) fn lock(
     work.require_named_schema(name)?;
     work.require_usage(&qualified(name, work)?)?;
     let operands: Vec<DataType> =
-        left.iter().chain([right]).map(|of| work.signature_type(of, false)).collect::<Result<_>>()?;
+        left.iter().chain([right]).map(|of| work.address_type(of, false)).collect::<Result<_>>()?;
     let mut locked = None;
     loop {
         let found = work.catalog.operator_with_operands(name.schema(), &name.name, &operands, work.context.search_path);

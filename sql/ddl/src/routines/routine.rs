@@ -49,7 +49,7 @@ impl DdlTransaction<'_> {
         let Some(written) = &signature.parameters else { return self.only_routine(kind, &name, &noun) };
         let (mut inputs, mut all) = (Vec::new(), Vec::new());
         for parameter in written.iter().chain(&signature.ordered) {
-            let data_type = self.signature_type(&parameter.data_type, parameter.of_column)?;
+            let data_type = self.address_type(&parameter.data_type, parameter.of_column)?;
             inputs.extend(mode_of(parameter).is_input().then_some(data_type));
             all.push(data_type);
         }

@@ -33,12 +33,18 @@ pub(crate) fn as_written(name: &TypeName) -> String {
 }
 
 impl DdlTransaction<'_> {
-    /// A type of a signature, which has no modifier. With `of_column` the name is that of a column, whose type is meant.
+    /// [`Self::address_type`] for a new object, which takes USAGE.
     pub fn signature_type(&mut self, name: &TypeName, of_column: bool) -> Result<DataType> {
+        let found = self.address_type(name, of_column)?;
+        self.require_type_usage(found).map(|()| found)
+    }
+
+    /// A type of a signature, which has no modifier. With `of_column` the name is that of a column, whose type is meant.
+    pub fn address_type(&mut self, name: &TypeName, of_column: bool) -> Result<DataType> {
         let data_type = if of_column {
             self.type_of_column(&name.name)?
         } else {
-            self.data_type(name).or_else(|error| self.require_named_schema(&name.name).and(Err(error)))?
+            self.named_type(name).or_else(|error| self.require_named_schema(&name.name).and(Err(error)))?
         };
         Ok(if data_type.is_domain() { data_type } else { data_type.with_modifier(-1) })
     }

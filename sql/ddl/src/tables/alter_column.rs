@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{Column, Identity, Index, Oid, Table};
+use alluvium_catalog::{Column, Identity, Index, Table};
 use alluvium_syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
 use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType, Datum};
 
-use super::alter_table::{generated_from, reads_column, table_of};
+use super::alter_table::{generated_from, reads_column};
 use super::create_table::column_type;
 use super::options::{self, OptionTarget};
 use super::relabel::{same_instants, same_values};
+use super::retyped::Rechecks;
 use super::tuning;
 use crate::drop::Target;
 use crate::sequence::{Clauses, SequenceSpec};
@@ -72,13 +72,8 @@ impl DdlTransaction<'_> {
             ColumnAction::SetType { data_type, collation, using } => {
                 return self.alter_type(old, at, data_type, collation.as_ref(), using.as_ref());
             }
-            ColumnAction::SetStatistics(Some(target @ ..-1)) => {
-                let message = format!("statistics target {target} is too low");
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
             ColumnAction::SetStatistics(target) => {
-                table.columns[at].tuning.statistics_target =
-                    target.filter(|target| *target >= 0).map(|target| target.min(10_000));
+                table.columns[at].tuning.statistics_target = self.statistics_target(*target)?;
             }
             ColumnAction::SetStorage(mode) => {
                 tuning::set_storage(&mut table.columns[at], &mode.name, self.context.eval)?
@@ -102,17 +97,12 @@ impl DdlTransaction<'_> {
         if old.columns[at].generated.is_none() {
             return self.skip_or_refuse(false, column_is(old, at, "not a generated column"));
         }
-        let is_referenced = self.catalog.references_to(old.oid).iter().any(|(_, key)| key.parent_columns.contains(&at));
-        if is_referenced || old.foreign_keys.iter().any(|key| key.columns.contains(&at)) {
-            return Err(SqlError::unsupported("SET EXPRESSION for a column of a foreign key"));
-        }
+        let rechecks = self.rechecks_of(old, at)?;
         let mut table = Table::clone(old);
         table.columns[at].generated = Some(alluvium_catalog::stored::Definition::pending(expr));
         let computed = self.define_generated(&mut table, at)?.expect("it is generated");
         self.rewrite_computed(old, table, vec![(at, computed)])?;
-        let new = super::alter_table::table_of(self, old.oid)?;
-        let mut checks = new.checks.iter().filter(|check| !check.not_valid && check.expression.reads(at));
-        checks.try_for_each(|check| self.validate_check(&new, &check.name, &check.expression))
+        self.recheck(rechecks)
     }
 
     /// 55000 or, with IF EXISTS, a notice.
@@ -226,9 +216,6 @@ impl DdlTransaction<'_> {
                 SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             })?;
         }
-        for check in &table.checks {
-            self.check_condition(&check.expression, &table)?;
-        }
         let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
         let is_moved = self.separate_primary_key(&mut table)?;
         let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
@@ -239,18 +226,13 @@ impl DdlTransaction<'_> {
                 || is_recollated && index.definitions().any(|definition| definition.reads(at))
         };
         if keeps_rows && !is_recollated && !table.indexes.iter().any(|index| has_new_keys(index)) {
-            return self.put_table(table);
+            let rechecks = Rechecks::of_type(&table);
+            self.require_fitting(&table, &rechecks)?;
+            self.put_table(table)?;
+            return self.recheck(rechecks);
         }
-        // Both sides of a foreign key must still compare, and have the same values.
-        let own = old.foreign_keys.iter().filter(|key| key.columns.contains(&at)).map(|key| (old.oid, key.oid));
-        let referenced = self.catalog.references_to(old.oid).into_iter();
-        let referenced = referenced.filter(|(_, key)| key.parent_columns.contains(&at));
-        let mut keys: Vec<(Oid, Oid)> = own.chain(referenced.map(|(child, key)| (child.oid, key.oid))).collect();
-        keys.dedup();
-        for (child, key) in &keys {
-            self.lock(*child, TableLockMode::AccessExclusive)?;
-            self.require_comparable(&table, *child, *key)?;
-        }
+        let rechecks = self.rechecks_of(old, at)?;
+        self.require_fitting(&table, &rechecks)?;
         let value = match using {
             Some(expr) => expr.clone(),
             None if can_cast(column.data_type, target, CastContext::Assignment) => {
@@ -291,18 +273,7 @@ impl DdlTransaction<'_> {
             self.rewrite_computed(old, table, vec![(at, computed)])?;
             crate::maintenance::analyze::forget_values(self, old.oid, at)?;
         }
-        let table = table_of(self, old.oid)?;
-        for check in table.checks.iter().filter(|check| !check.not_valid) {
-            if check.expression.reads(at) {
-                self.validate_check(&table, &check.name, &check.expression)?;
-            }
-        }
-        for (child, key) in keys {
-            let child = table_of(self, child)?;
-            let key = child.foreign_keys.iter().find(|found| found.oid == key && !found.not_valid);
-            key.map_or(Ok(()), |key| self.validate_foreign_key(&child, key))?;
-        }
-        Ok(())
+        self.recheck(rechecks)
     }
 }
 

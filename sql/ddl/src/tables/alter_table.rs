@@ -17,8 +17,9 @@ use super::alter_relation::{self, rename_index};
 use super::create_table::{NewColumn, add_column, refuse_system_column};
 use super::lock_level;
 use super::options::require_heap;
+use super::tuning::IndexAttribute;
 use crate::constraints::constraint::{
-    FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes,
+    ConstraintKind, FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes,
 };
 use crate::constraints::not_null;
 use crate::drop::{Target, missing};
@@ -58,9 +59,16 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     }
     let mode = statement.actions.iter().map(|action| lock_level::of_action(&found, action)).max();
     let mode = mode.unwrap_or(TableLockMode::AccessExclusive);
-    super::action_order::in_order(&name.name, &statement.actions)?
-        .into_iter()
-        .try_for_each(|action| super::hierarchy::apply(work, &name, statement.relation.only, action, mode))
+    let apply = |work: &mut DdlTransaction<'_>, action: &TableAction| {
+        super::hierarchy::apply(work, &name, statement.relation.only, action, mode)
+    };
+    let retypes =
+        |action: &TableAction| matches!(action, TableAction::AlterColumn { action: ColumnAction::SetType { .. }, .. });
+    let actions = super::action_order::in_order(&name.name, &statement.actions)?;
+    actions.chunk_by(|one, next| retypes(one) && retypes(next)).try_for_each(|group| match group {
+        [action] => apply(work, action),
+        _ => work.with_deferred_rechecks(|work| group.iter().try_for_each(|action| apply(work, action))),
+    })
 }
 
 /// 42809 for what can be done with tables only.
@@ -145,6 +153,11 @@ pub(crate) fn apply(
         {
             crate::views::view::set_default(work, relation, &name.name, value.as_ref())
         }
+        AlterColumn { name, action: ColumnAction::SetStatistics(target) }
+            if matches!(work.find(relation)?, Some(Relation::Index(_))) =>
+        {
+            work.set_index_statistics(relation, IndexAttribute::Name(&name.name), *target)
+        }
         AlterColumn { name, action } => {
             lock(work).and_then(|table| work.alter_column(&table, position(&table, &name.name)?, action))
         }
@@ -211,7 +224,9 @@ pub(crate) fn apply(
         Triggers { mode, which } => crate::trigger::set_firing(work, relation, *mode, which),
         Rule { mode, .. } => unsupported(&format!("ALTER TABLE {} RULE", mode.sql())),
         Depends { .. } => unsupported("DEPENDS ON EXTENSION"),
-        ExpressionStatistics { .. } => unsupported("a statistics target of an index"),
+        ExpressionStatistics { number, target } => {
+            work.set_index_statistics(relation, IndexAttribute::Number(*number), *target)
+        }
         ForeignOptions(_) => unsupported("an option for a foreign-data wrapper"),
     }
 }
@@ -340,7 +355,11 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
         self.next_step_at_newest()?;
+        let not_enforced =
+            || SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "cannot validate NOT ENFORCED constraint");
         match found {
+            FoundConstraint::Check(at) if old.checks[at].not_enforced => return Err(not_enforced()),
+            FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_enforced => return Err(not_enforced()),
             FoundConstraint::Check(at) if old.checks[at].not_valid => {
                 self.validate_check(old, &old.checks[at].name, &old.checks[at].expression)?;
                 table.checks[at].not_valid = false;
@@ -366,8 +385,7 @@ impl DdlTransaction<'_> {
     /// Adds a constraint; with NOT VALID (of CHECK and FOREIGN KEY) without looking at the rows.
     pub fn add_constraint(&mut self, old: &Arc<Table>, constraint: NewConstraint, not_valid: bool) -> Result<()> {
         let mut table = Table::clone(old);
-        let not_valid =
-            not_valid && !matches!(constraint.kind, crate::constraints::constraint::ConstraintKind::Unenforced);
+        let not_valid = not_valid || matches!(constraint.kind, ConstraintKind::Unenforced(_));
         self.attach_constraint(&mut table, constraint)?;
         self.next_step_at_newest()?;
         for (at, column) in table.live_columns() {
@@ -399,18 +417,31 @@ impl DdlTransaction<'_> {
         self.put_table(table)
     }
 
-    /// ALTER CONSTRAINT: the time at which a foreign key is checked.
-    fn alter_constraint(&mut self, old: &Table, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
+    /// ALTER CONSTRAINT: whether and when a foreign key is checked.
+    fn alter_constraint(&mut self, old: &Arc<Table>, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
         refuse_unsupported_attributes(attributes)?;
         let found = find_constraint(old, name);
         if found.is_none() && not_null::find(old, name).is_none() {
             return Err(undefined_constraint(old, name));
         }
         let Some(FoundConstraint::ForeignKey(at)) = found else {
-            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", old.name);
+            let constraint = format!("constraint \"{name}\" of relation \"{}\"", old.name);
+            let message = match attributes.enforced {
+                Some(_) if attributes.deferrable.is_none() => format!("cannot alter enforceability of {constraint}"),
+                _ => format!("{constraint} is not a foreign key constraint"),
+            };
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         };
-        let mut table = old.clone();
+        let mut table = Table::clone(old);
+        let key = &mut table.foreign_keys[at];
+        if let Some(enforced) = attributes.enforced.filter(|enforced| *enforced == key.not_enforced) {
+            (key.not_enforced, key.not_valid) = (!enforced, !enforced);
+            self.lock(key.parent, TableLockMode::ShareRowExclusive)?;
+            self.refresh()?;
+            self.lock_descendants(key.parent, TableLockMode::ShareRowExclusive)?;
+            self.next_step_at_newest()?;
+            self.validate_foreign_key(old, key)?;
+        }
         // ENFORCED alone says nothing about the time.
         if attributes.enforced.is_none() || attributes.deferrable.is_some() || attributes.initially_deferred.is_some() {
             table.foreign_keys[at].deferral = deferral(attributes);
@@ -458,10 +489,6 @@ impl DdlTransaction<'_> {
                 }
                 let check = table.checks.remove(at);
                 self.delete_comments(class::CONSTRAINT, check.oid)?;
-                self.put_table(table)
-            }
-            None if let Some(at) = old.marks.unenforced.iter().position(|own| own == name) => {
-                table.marks.unenforced.remove(at);
                 self.put_table(table)
             }
             None if let Some(at) = not_null::find(old, name) => {

@@ -10,7 +10,7 @@ use alluvium_types::{BaseType, DataType};
 
 use super::like::LikeClauses;
 use super::options::table_options;
-use crate::constraints::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
+use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes};
 use crate::sequence::{SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
@@ -57,16 +57,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
             TableElement::Constraint(_) | TableElement::ColumnOptions(..) => {}
         }
     }
+    // Also of the columns that it copies or inherits.
+    table.live_columns().try_for_each(|(_, column)| work.require_type_usage(column.data_type))?;
     (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
     table.inheritance.key = statement.partition_by.as_ref().map(|by| work.partition_key(&table, by)).transpose()?;
     constraints.extend(of_table);
-    // Keys first, so that a generated CHECK name never takes a key's.
-    constraints.sort_by_key(|constraint| match constraint.kind {
-        ConstraintKind::PrimaryKey(..) => 0,
-        ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
-        ConstraintKind::Check(..) | ConstraintKind::NotNull(_) | ConstraintKind::PrivateCheck(..) => 2,
-        ConstraintKind::ForeignKey(_) | ConstraintKind::Unenforced => 3,
-    });
+    constraints.sort_by_key(|constraint| constraint.kind.rank());
     for constraint in crate::constraints::constraint::without_repeated_keys(constraints) {
         work.attach_constraint(&mut table, constraint)?;
     }

@@ -88,7 +88,10 @@ impl LikeClauses {
                     let is_private = source.inheritance.private_checks.contains(&check.oid);
                     let kind =
                         if is_private { ConstraintKind::PrivateCheck(expr) } else { ConstraintKind::Check(expr) };
-                    work.attach_constraint(table, NewConstraint { name: Some(check.name.clone()), kind })?;
+                    work.attach_constraint(
+                        table,
+                        NewConstraint { name: Some(check.name.clone()), kind: kind.lapsed(check.not_enforced) },
+                    )?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
                     work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;
                 }
@@ -172,6 +175,7 @@ impl DdlTransaction<'_> {
         for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {
             *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
         }
+        copied.expressions.iter_mut().for_each(|key| key.statistics_target = None);
         self.collate_index(table, &mut copied)?;
         Ok(copied)
     }

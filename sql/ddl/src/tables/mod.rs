@@ -13,6 +13,7 @@ pub(crate) mod lock_level;
 pub(crate) mod options;
 pub(crate) mod recluster;
 pub(crate) mod relabel;
+pub(crate) mod retyped;
 pub(crate) mod temporary;
 pub(crate) mod truncate;
 pub(crate) mod tuning;

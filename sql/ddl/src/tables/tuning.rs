@@ -1,4 +1,6 @@
-//! STORAGE and COMPRESSION of columns, REPLICA IDENTITY and CLUSTER. They are checked as in PostgreSQL and recorded for the catalogs.
+//! STATISTICS, STORAGE and COMPRESSION of columns, REPLICA IDENTITY and CLUSTER. They are checked as in PostgreSQL and recorded for the catalogs.
+
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
@@ -6,7 +8,17 @@ use alluvium_catalog::{Column, Relation, ReplicaIdentity, Table, TableIndex};
 use alluvium_syntax::ast::{Cluster, Ident};
 use alluvium_types::functions::EvalContext;
 
-use crate::transaction::{DdlTransaction, qualified};
+use crate::transaction::{DdlTransaction, QualifiedName, qualified};
+
+const MAX_STATISTICS_TARGET: i32 = 10_000;
+
+/// A column of an index, as ALTER INDEX names it.
+#[derive(Clone, Copy)]
+pub(crate) enum IndexAttribute<'a> {
+    /// From 1.
+    Number(u32),
+    Name(&'a str),
+}
 
 /// Whether PostgreSQL could store a column's values out of line.
 fn is_toastable(column: &Column) -> bool {
@@ -61,6 +73,65 @@ pub(crate) fn set_compression(column: &mut Column, method: &str, eval: &EvalCont
 }
 
 impl DdlTransaction<'_> {
+    /// The target of SET STATISTICS; `None` for the default.
+    pub(crate) fn statistics_target(&self, written: Option<i32>) -> Result<Option<i32>> {
+        match written {
+            Some(target @ ..-1) => {
+                Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("statistics target {target} is too low")))
+            }
+            Some(target) if target > MAX_STATISTICS_TARGET => {
+                let message = format!("lowering statistics target to {MAX_STATISTICS_TARGET}");
+                self.warning_of(SqlState::INVALID_PARAMETER_VALUE, message);
+                Ok(Some(MAX_STATISTICS_TARGET))
+            }
+            _ => Ok(written.filter(|target| *target >= 0)),
+        }
+    }
+
+    /// SET STATISTICS of a column of an index, and of the parts of the index.
+    pub(crate) fn set_index_statistics(
+        &mut self,
+        name: &QualifiedName,
+        column: IndexAttribute<'_>,
+        target: Option<i32>,
+    ) -> Result<()> {
+        let mode = TableLockMode::ShareUpdateExclusive;
+        let Some(Relation::Index(found)) = self.lock_own_relation(name, mode)? else {
+            return Err(not_supported("cannot refer to non-index column by number".to_owned()));
+        };
+        let (target, keys, index) = (self.statistics_target(target)?, found.columns(), found.name());
+        let included = found.included().iter().map(|at| found.table.columns[*at].name.clone());
+        let names: Vec<String> = keys.iter().map(|key| found.attribute(key).0).chain(included).collect();
+        let (at, shown) = match column {
+            IndexAttribute::Number(number) => ((number as usize).checked_sub(1), format!("number {number}")),
+            IndexAttribute::Name(name) => (names.iter().position(|own| own == name), format!("\"{name}\"")),
+        };
+        let Some((at, name)) = at.and_then(|at| Some((at, names.get(at)?))) else {
+            let message = format!("column {shown} of relation \"{index}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        };
+        let refused = |kind: &str| {
+            not_supported(format!("cannot alter statistics on {kind} column \"{name}\" of index \"{index}\""))
+        };
+        if keys.get(at).ok_or_else(|| refused("included"))?.expression().is_none() {
+            return Err(refused("non-expression").with_hint("Alter statistics on table column instead."));
+        }
+        let mut open = vec![(found.table.oid, found.oid())];
+        while let Some((table, index)) = open.pop() {
+            self.lock(table, mode)?;
+            self.refresh()?;
+            let Some(mut table) = self.catalog.table(table).map(|table| Table::clone(table)) else { continue };
+            open.extend(self.catalog.children(table.oid).filter_map(|child| Some((child.oid, child.part_of(index)?))));
+            for index in table.indexes.iter_mut().filter(|own| own.oid == index).map(Arc::make_mut) {
+                if let Some(number) = index.columns[at].expression() {
+                    index.expressions[number].statistics_target = target;
+                }
+            }
+            self.put_table(table)?;
+        }
+        Ok(())
+    }
+
     fn index_of(&self, table: &Table, Ident { name, .. }: &Ident) -> Result<TableIndex> {
         match self.catalog.relation_in(table.schema, name) {
             Some(Relation::Index(index)) if index.table.oid == table.oid => Ok(index),

@@ -92,7 +92,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -
             work.catalog.require_privilege(work.context.role, partition.oid, Privilege::Trigger)?;
         }
     }
-    work.put_with_parts(&relation, trigger)
+    work.put_with_parts(&relation, trigger, statement.or_replace)
 }
 
 fn event(written: &ast::TriggerEvent) -> TriggerEvent {

@@ -35,7 +35,7 @@ pub(super) fn rename(work: &mut DdlTransaction<'_>, statement: &AlterObject) -> 
         )
         .with_hint(hint));
     }
-    work.put_with_parts(&relation, renamed)
+    work.put_with_parts(&relation, renamed, false)
 }
 
 /// ALTER TABLE … ENABLE or DISABLE TRIGGER.
@@ -116,11 +116,11 @@ impl DdlTransaction<'_> {
     }
 
     /// [`DdlTransaction::put_trigger`], and the same in the partitions for a row trigger.
-    fn put_with_parts(&mut self, relation: &Relation, trigger: Trigger) -> Result<()> {
+    fn put_with_parts(&mut self, relation: &Relation, trigger: Trigger, replaces: bool) -> Result<()> {
         let (oid, for_each_row) = (trigger.oid, trigger.for_each_row);
         self.put_trigger(relation, trigger)?;
         match relation {
-            Relation::Table(table) if for_each_row => self.pass_to_partitions(table.oid, oid),
+            Relation::Table(table) if for_each_row => self.pass_down(table.oid, oid, replaces),
             _ => self.drop_trigger_parts(relation.oid(), oid),
         }
     }

@@ -62,6 +62,10 @@ fn add_constraints(
     let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
         refuse_unsupported_attributes(&constraint.attributes)?;
+        if constraint.attributes.enforced.is_some() {
+            let message = "specifying constraint enforceability not supported for domains";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
         match &constraint.kind {
             ConstraintKind::Null | ConstraintKind::NotNull(_) => {
                 let null = constraint.kind == ConstraintKind::Null;
@@ -87,7 +91,13 @@ fn add_constraints(
                 }
                 let (name, not_valid) =
                     (given.unwrap_or_else(|| free_name(domain, name)), constraint.attributes.not_valid);
-                domain.checks.push(Check { oid: work.allocate_oid_in(schema)?, name, expression, not_valid });
+                domain.checks.push(Check {
+                    oid: work.allocate_oid_in(schema)?,
+                    name,
+                    expression,
+                    not_valid,
+                    not_enforced: false,
+                });
             }
             ConstraintKind::Key(key) if key.primary => {
                 return invalid("primary key constraints not possible for domains");
@@ -153,6 +163,10 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
             if *not_null {
                 work.validate_domain(&old, None)?;
             }
+        }
+        DomainAction::AddConstraint(constraint) if let Some(enforced) = constraint.attributes.enforced => {
+            let message = format!("CHECK constraints cannot be marked {}ENFORCED", if enforced { "" } else { "NOT " });
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         DomainAction::AddConstraint(constraint) if matches!(constraint.kind, ConstraintKind::NotNull(_)) => {
             if constraint.name.is_some() || constraint.attributes != Default::default() {

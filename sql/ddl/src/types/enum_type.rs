@@ -3,7 +3,6 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::stored::Dependency;
 use alluvium_catalog::{CustomType, CustomTypeKind};
 use alluvium_syntax::ast::{AlterType, Side, TypeAction};
 use alluvium_types::EnumLabel;
@@ -96,13 +95,10 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
             if labels.iter().any(|label| label.name == to) {
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, existing_label(&to)));
             }
-            if !work.catalog.dependents_on(&Dependency::Attributes(old.oid)).is_empty() {
-                return Err(SqlError::unsupported(
-                    "renaming a label of an enum that a stored constant of a row or range type contains",
-                ));
-            }
             labels[at].name = to;
-            work.put(Object::Type(new))
+            let before = std::sync::Arc::clone(&work.catalog);
+            work.put(Object::Type(new))?;
+            work.follow_values(old.oid, &before)
         }
         TypeAction::RenameAttribute { .. } | TypeAction::Attributes(_) => {
             Err(SqlError::internal("an enum has no attributes"))

@@ -85,7 +85,7 @@ fn derived_name(range: &str) -> String {
 }
 
 fn checked_subtype(work: &mut DdlTransaction<'_>, name: &TypeName) -> Result<DataType> {
-    let subtype = work.data_type(name)?;
+    let subtype = work.named_type(name)?;
     if subtype.is_pseudo_record()
         || subtype.base.is_signature_only()
         || matches!(subtype.base, BaseType::Void | BaseType::Unknown)

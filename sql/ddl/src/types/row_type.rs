@@ -1,15 +1,15 @@
 //! Effects of a change to a row type, be it a composite type or the columns of a relation, on the columns of that type.
 //!
 //! A column has a copy of its type's definition, its [`Shape`]. Every write of a descriptor comes through here, so the copies
-//! follow whichever statement made the change. No row is rewritten.
+//! follow whichever statement made the change. No row is rewritten. Definitions that spell out values of the type follow too.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::stored::Dependency;
-use alluvium_catalog::{Catalog, Column, CustomType, Oid, Table};
+use alluvium_catalog::stored::{Dependency, TypeChange};
+use alluvium_catalog::{Catalog, Column, CustomType, Dependent, Oid, Table};
 use alluvium_types::codec::{Shape, decode_shaped, encode_shaped};
 use alluvium_types::{BaseType, DataType};
 
@@ -96,8 +96,8 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// Checks a change of attributes, and applies it to the columns whose types contain them.
-    pub fn follow_attributes(&mut self, before: &Attributes) -> Result<()> {
+    /// Checks a change of attributes, and applies it to the columns and definitions that contain them. `old` is the catalog before it.
+    pub fn follow_attributes(&mut self, before: &Attributes, old: &Catalog) -> Result<()> {
         let object = before.object;
         let Some(after) = Attributes::of(&self.catalog, object).filter(|after| after != before) else { return Ok(()) };
         if self.catalog.objects_in(after.list.iter().map(|(.., data_type)| *data_type)).contains(&object) {
@@ -110,14 +110,10 @@ impl DdlTransaction<'_> {
         let retypes = before.list.iter().any(|(at, _, old)| {
             after.type_at(*at).is_some_and(|new| new != *old || after.collation_at(*at) != before.collation_at(*at))
         });
-        if (drops || !added.is_empty()) && !self.catalog.dependents_on(&Dependency::Attributes(object)).is_empty() {
-            let what = format!(
-                "changing the attributes of {} while a stored definition lists them",
-                self.shown_row_type(object)
-            );
-            return Err(SqlError::unsupported(what).with_hint(
-                "Drop the views, defaults and constraints that construct values of the type, and create them again.",
-            ));
+        if drops || !added.is_empty() {
+            let needs_value = added.iter().filter_map(|at| after.type_at(*at)).any(|of| self.refuses_null(of));
+            self.refuse_fixed_lists(object, needs_value)?;
+            self.follow_values(object, old)?;
         }
         // Stored values would have to get the new column's value.
         let fills = self.catalog.table(object).is_some_and(|table| {
@@ -146,6 +142,44 @@ impl DdlTransaction<'_> {
             domains.extend(self.catalog.objects_in([found.data_type()]).contains(&object).then(|| found.clone()));
         }
         domains.iter().try_for_each(|domain| self.put(Object::Type(CustomType::clone(domain))))
+    }
+
+    /// Whether a type is a domain with NOT NULL, or over one.
+    fn refuses_null(&self, data_type: DataType) -> bool {
+        let domain = |of: DataType| self.catalog.custom_type(of.custom).filter(|_| of.is_domain())?.domain();
+        std::iter::successors(domain(data_type), |above| domain(above.data_type)).any(|found| found.not_null)
+    }
+
+    /// 0A000 if a definition lists the attributes of an object and cannot follow a change of them. `needs_value`: a new one cannot be NULL.
+    fn refuse_fixed_lists(&self, object: Oid, needs_value: bool) -> Result<()> {
+        // The entries of an index and the rows of partitions would be out of place.
+        let is_fixed = |dependent: &Dependent| {
+            needs_value || dependent.row() == object || matches!(dependent, Dependent::Index(..) | Dependent::Typed(_))
+        };
+        let followers = self.catalog.dependents_on(&Dependency::Values(object)).into_iter().filter(is_fixed);
+        let mut fixed = self.catalog.dependents_on(&Dependency::Attributes(object)).into_iter().chain(followers);
+        let Some(first) = fixed.next() else { return Ok(()) };
+        let user = self.targets_of(vec![first]).first().map(|(user, _)| self.describe(*user));
+        let (name, user) = (self.shown_row_type(object), user.unwrap_or_else(|| "a stored definition".to_owned()));
+        Err(SqlError::unsupported(format!("changing the attributes of {name} while {user} lists them"))
+            .with_hint(format!("Drop {user}, and create it again afterwards.")))
+    }
+
+    /// Updates the definitions that spell out values of a locked type or relation. `old` has its definition before the change.
+    pub fn follow_values(&mut self, object: Oid, old: &Catalog) -> Result<()> {
+        let dependents = TypeChange::dependencies(object).into_iter().flat_map(|on| self.catalog.dependents_on(&on));
+        let rows: std::collections::BTreeSet<Oid> = dependents.map(Dependent::row).collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+        rows.iter().try_for_each(|row| self.lock(*row, TableLockMode::ShareUpdateExclusive))?;
+        self.refresh()?;
+        let mut change = TypeChange::new(object, old, &self.catalog);
+        for row in rows {
+            alluvium_base::supervision::poll()?;
+            change.updated(row)?.map_or(Ok(()), |updated| self.put(updated))?;
+        }
+        Ok(())
     }
 
     /// The tables that store values of a type or of a relation's rows, be it inside other values or in an index.

@@ -376,12 +376,14 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
         let foreign = table.foreign_keys.iter().map(|key| (key.name.clone(), "FOREIGN KEY"));
         for (name, kind) in keys.chain(foreign).chain(checks).chain(not_null) {
             let deferral = deferral(&name);
+            let not_enforced = table.checks.iter().any(|check| check.not_enforced && check.name == name)
+                || table.foreign_keys.iter().any(|key| key.not_enforced && key.name == name);
             row!(rows,
                 constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
                 constraint_name: name, table_catalog: context.database_name(),
                 table_schema: schema(context, table.schema), table_name: &table.name, constraint_type: kind,
                 is_deferrable: yes(deferral.is_deferrable()),
-                initially_deferred: yes(deferral == Deferral::Deferred), enforced: "YES",
+                initially_deferred: yes(deferral == Deferral::Deferred), enforced: yes(!not_enforced),
                 nulls_distinct: (kind == "UNIQUE").then_some("YES"));
         }
     }

@@ -136,9 +136,14 @@ pub(crate) fn add_casts(context: &SystemContext<'_>, rows: &mut Rows) {
             CastContext::Assignment => "a",
             CastContext::Explicit => "e",
         };
+        let method = match cast.method {
+            crate::CastMethod::Function(_) => "f",
+            crate::CastMethod::Text => "i",
+            crate::CastMethod::Binary => "b",
+        };
         row!(rows,
             oid: cast.oid, castsource: cast.source.declared_oid(), casttarget: cast.target.declared_oid(),
             castfunc: cast.function().unwrap_or(0), castcontext: letter,
-            castmethod: if cast.function().is_some() { "f" } else { "i" });
+            castmethod: method);
     }
 }

@@ -360,9 +360,7 @@ impl Recursion<'_, '_> {
                 ));
             }
             (ast::ConstraintKind::Check(expr), Some(check))
-                if !table.is_partition()
-                    && constraint.attributes.enforced != Some(false)
-                    && self.work.define_over(expr, &table, None)? == check.expression =>
+                if !table.is_partition() && self.work.define_over(expr, &table, None)? == check.expression =>
             {
                 let name = &check.name;
                 if constraint.attributes.no_inherit {
@@ -372,7 +370,15 @@ impl Recursion<'_, '_> {
                     );
                     return error(SqlState::INVALID_OBJECT_DEFINITION, message);
                 }
-                parts::require_mergeable(&table, check, constraint.attributes.not_valid, "relation")?;
+                let ast::ConstraintAttributes { not_valid, enforced, .. } = constraint.attributes;
+                match (check.not_enforced, enforced == Some(false)) {
+                    (true, true) => {}
+                    (true, false) => self.work.enforce_check(table.oid, name, not_valid)?,
+                    (false, not_enforced) => {
+                        let own = alluvium_catalog::Check { not_enforced, ..check.clone() };
+                        parts::require_mergeable(&table, &own, (not_valid, false), "relation")?;
+                    }
+                }
                 self.work.notice(
                     SqlState::SUCCESSFUL_COMPLETION,
                     format!("merging constraint \"{name}\" with inherited definition"),

@@ -151,12 +151,11 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Applies what PARTITION OF says about single columns.
+    /// Applies what PARTITION OF says about single columns. As in PostgreSQL, a column keeps its parent's collation despite COLLATE.
     fn apply_column_options(&mut self, table: &mut Table, elements: &[TableElement]) -> Result<Vec<NewConstraint>> {
         let (mut constraints, mut seen) = (Vec::new(), Vec::new());
         for element in elements {
-            let TableElement::ColumnOptions(ast::Ident { name, .. }, Qualifiers { collation, constraints: written }) =
-                element
+            let TableElement::ColumnOptions(ast::Ident { name, .. }, Qualifiers { constraints: written, .. }) = element
             else {
                 continue;
             };
@@ -167,9 +166,6 @@ impl DdlTransaction<'_> {
                 return error(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"));
             }
             seen.push(at);
-            if collation.is_some() {
-                return Err(SqlError::unsupported("COLLATE on a column of a partition"));
-            }
             for constraint in written {
                 let column = &mut table.columns[at];
                 match &constraint.kind {

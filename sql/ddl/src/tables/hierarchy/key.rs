@@ -149,7 +149,7 @@ impl DdlTransaction<'_> {
         if !table.inheritance.private_checks.is_empty() {
             return Err(invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name)));
         }
-        if let Some(key) = table.foreign_keys.iter().find(|key| key.not_valid) {
+        if let Some(key) = table.foreign_keys.iter().find(|key| key.not_valid && !key.not_enforced) {
             let (name, parent) = (&table.name, self.catalog.table(key.parent).map_or("", |parent| &parent.name));
             return wrong_kind(format!(
                 "cannot add NOT VALID foreign key on partitioned table \"{name}\" referencing relation \"{parent}\""

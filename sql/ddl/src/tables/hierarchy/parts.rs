@@ -67,11 +67,17 @@ fn has_constraint_of(part: &TableIndex, whole: &TableIndex) -> bool {
     whole.constraint_oid().is_none() || part.constraint_oid().is_some() && (part.is_primary() || !whole.is_primary())
 }
 
-/// 42P17 if a table's check cannot also be the one that it inherits.
-pub(super) fn require_mergeable(table: &Table, own: &Check, is_parents_not_valid: bool, noun: &str) -> Result<()> {
+/// 42P17 if a table's check cannot also be the one that it inherits, which may be NOT VALID and NOT ENFORCED.
+pub(super) fn require_mergeable(
+    table: &Table,
+    own: &Check,
+    (not_valid, not_enforced): (bool, bool),
+    noun: &str,
+) -> Result<()> {
     let conflict = match () {
         () if table.inheritance.private_checks.contains(&own.oid) => "non-inherited",
-        () if own.not_valid && !is_parents_not_valid => "NOT VALID",
+        () if own.not_enforced && !not_enforced => "NOT ENFORCED",
+        () if own.not_valid && !not_valid && !not_enforced => "NOT VALID",
         () => return Ok(()),
     };
     error(
@@ -89,7 +95,10 @@ impl DdlTransaction<'_> {
             if by_names(&own.expression, &table)? != by_names(&check.expression, parent)? {
                 return self.require_free_constraint(&table, name);
             }
-            require_mergeable(&table, own, not_valid, "relation")?;
+            if own.not_enforced && !check.not_enforced && table.inheritance.inherited_checks.contains(&own.oid) {
+                return self.enforce_check(child, name, not_valid);
+            }
+            require_mergeable(&table, own, (not_valid, check.not_enforced), "relation")?;
             if !table.inheritance.inherited_checks.contains(&own.oid) {
                 self.notice(
                     SqlState::SUCCESSFUL_COMPLETION,
@@ -101,7 +110,8 @@ impl DdlTransaction<'_> {
             }
             return Ok(());
         }
-        let kind = ConstraintKind::Check(Box::new(check.expression.expression(Some(parent))?));
+        let kind =
+            ConstraintKind::Check(Box::new(check.expression.expression(Some(parent))?)).lapsed(check.not_enforced);
         self.add_constraint(&table, NewConstraint { name: Some(name.clone()), kind }, not_valid)?;
         self.change_table(child, |table| {
             table.inheritance.inherited_checks.extend(table.checks.last().map(|added| added.oid))
@@ -109,35 +119,54 @@ impl DdlTransaction<'_> {
         self.children_of(child).into_iter().try_for_each(|below| self.inherit_check(parent, check, below, not_valid))
     }
 
+    /// Begins to enforce a check of a locked table and of its descendants, because it merges with one that is enforced.
+    pub(super) fn enforce_check(&mut self, oid: Oid, name: &str, not_valid: bool) -> Result<()> {
+        let table = self.table(oid)?;
+        let Some(at) = table.checks.iter().position(|own| own.name == name && own.not_enforced) else { return Ok(()) };
+        if !not_valid {
+            self.next_step_at_newest()?;
+            self.validate_check(&table, name, &table.checks[at].expression)?;
+        }
+        self.change_table(oid, |table| {
+            (table.checks[at].not_enforced, table.checks[at].not_valid) = (false, not_valid)
+        })?;
+        self.children_of(oid).into_iter().try_for_each(|child| self.enforce_check(child, name, not_valid))
+    }
+
     /// Validates a locked table that has just become a partition, and gives it its parts.
     pub(super) fn adopt_partition(&mut self, parent: Oid, partition: Oid) -> Result<()> {
         self.validate_partition(parent, partition)?;
         let parent = self.table(parent)?;
-        objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition))
+        objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition, false))
     }
 
     /// Gives the partitions of a locked table, at all levels, their parts of an index, foreign key or row trigger.
     pub fn pass_to_partitions(&mut self, table: Oid, object: Oid) -> Result<()> {
+        self.pass_down(table, object, false)
+    }
+
+    /// [`Self::pass_to_partitions`]. With `replaces`, a partition's own trigger of the same name becomes the part.
+    pub fn pass_down(&mut self, table: Oid, object: Oid, replaces: bool) -> Result<()> {
         let parent = self.table(table)?;
         for partition in self.children_of(table).into_iter().filter(|_| parent.is_partitioned()) {
             self.lock(partition, TableLockMode::ShareRowExclusive)?;
             self.refresh()?;
-            self.add_part(&parent, object, partition)?;
+            self.add_part(&parent, object, partition, replaces)?;
         }
         Ok(())
     }
 
-    fn add_part(&mut self, parent: &Arc<Table>, object: Oid, partition: Oid) -> Result<()> {
+    fn add_part(&mut self, parent: &Arc<Table>, object: Oid, partition: Oid, replaces: bool) -> Result<()> {
         let table = self.table(partition)?;
         let part = if let Some(trigger) = parent.triggers.iter().find(|trigger| trigger.oid == object) {
-            self.trigger_part(parent, trigger, &table)?
+            self.trigger_part(parent, trigger, &table, replaces)?
         } else if let Some(key) = parent.foreign_keys.iter().find(|key| key.oid == object) {
             self.foreign_key_part(parent, key, &table)?
         } else {
             self.index_part(&TableIndex { table: parent.clone(), index: parent.index(object).cloned() }, &table)?
         };
         self.attach_part(partition, part, object)?;
-        self.pass_to_partitions(partition, part)
+        self.pass_down(partition, part, replaces)
     }
 
     fn attach_part(&mut self, table: Oid, part: Oid, whole: Oid) -> Result<()> {
@@ -218,17 +247,25 @@ impl DdlTransaction<'_> {
     }
 
     /// Creates the part of a trigger, or brings it up to date.
-    fn trigger_part(&mut self, parent: &Table, whole: &Trigger, table: &Arc<Table>) -> Result<Oid> {
+    fn trigger_part(&mut self, parent: &Table, whole: &Trigger, table: &Arc<Table>, replaces: bool) -> Result<Oid> {
         let known = table.part_of(whole.oid).and_then(|part| table.triggers.iter().find(|own| own.oid == part));
-        if table.triggers.iter().any(|own| own.name == whole.name && known.is_none_or(|known| known.oid != own.oid)) {
+        let namesake =
+            table.triggers.iter().find(|own| own.name == whole.name && known.is_none_or(|known| known.oid != own.oid));
+        if namesake.is_some_and(|own| !replaces || known.is_some() || own.constraint.is_some()) {
+            let problem = if replaces && known.is_none() { "is a constraint trigger" } else { "already exists" };
             return error(
                 SqlState::DUPLICATE_OBJECT,
-                format!("trigger \"{}\" for relation \"{}\" already exists", whole.name, table.name),
+                format!("trigger \"{}\" for relation \"{}\" {problem}", whole.name, table.name),
             );
         }
         let mut part = Trigger { columns: translated(parent, &whole.columns, table)?, ..whole.clone() };
         if let Some(known) = known {
             (part.oid, part.constraint, part.firing) = (known.oid, known.constraint, known.firing);
+            if replaces {
+                part.firing = whole.firing;
+            }
+        } else if let Some(own) = namesake {
+            part.oid = own.oid;
         } else {
             part.oid = self.allocate_oid_in(table.oid)?;
             let own = |constraint| self.allocate_oid_in(table.oid).map(|oid| TriggerConstraint { oid, ..constraint });

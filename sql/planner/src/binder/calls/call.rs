@@ -1,6 +1,7 @@
 //! Function calls: scalar functions and aggregates.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Function, ParameterMode, RoutineKind};
 use alluvium_syntax::ast::{self, Expr, OrderBy};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::extensions::extension_of_function;
@@ -30,11 +31,17 @@ pub(crate) struct Call<'a> {
     pub order_by: &'a [OrderBy],
     pub star: bool,
     pub filter: Option<&'a Expr>,
+    /// The call as it was written, if a VARIADIC aggregate has its name.
+    pub variadic: Option<&'a ast::Call>,
 }
 
 /// A parameter of type void stands for a result: JDBC's `{? = call f(?)}` sends one among the arguments.
 pub(crate) fn is_void(arg: &Scalar) -> bool {
     matches!(arg, Scalar::Parameter { data_type, .. } if data_type.base == BaseType::Void)
+}
+
+fn is_variadic_aggregate(function: &Function) -> bool {
+    function.kind == RoutineKind::Aggregate && function.inputs().any(|input| input.mode == ParameterMode::Variadic)
 }
 
 impl Binder<'_> {
@@ -53,6 +60,7 @@ impl Binder<'_> {
         if extension_of_function(name).is_some() && !self.overloads(function.name.0.schema(), name).has_builtins() {
             overloads = Overloads::new(name).naming(&self.context.eval);
         }
+        let mut variadic = None;
         if let Some(visible) = self.user_functions(&function.name.0) {
             let meaning = match function.over.is_some() || function.within_group {
                 // Only built-in aggregates are of ordered sets.
@@ -67,9 +75,12 @@ impl Binder<'_> {
                 Meaning::Aggregate(args) => {
                     overloads = self.overloads(function.name.0.schema(), name);
                     bound = Some(args).filter(|args| !args.is_empty());
+                    variadic = visible.functions.iter().any(|found| is_variadic_aggregate(found)).then_some(function);
                 }
             }
         }
+        let without_keyword = variadic.map(|written| ast::Call { variadic: false, ..written.clone() });
+        let function = without_keyword.as_ref().unwrap_or(function);
         if function.variadic && function.over.is_none() && !takes_variadic_array(name, function.args.len()) {
             return self.variadic_call(function, scope).map_err(|error| place(self, error));
         }
@@ -83,7 +94,7 @@ impl Binder<'_> {
         let args = self.call_arguments(function).map_err(|error| place(self, error))?;
         let ast::Call { distinct, star, ref order_by, .. } = *function;
         let filter = function.filter.as_ref();
-        let call = Call { name, pos, overloads, args: &args, distinct, order_by, star, filter };
+        let call = Call { name, pos, overloads, args: &args, distinct, order_by, star, filter, variadic };
         if let Some(over) = &function.over {
             return self.window_call(&call, over, scope).map_err(|error| place(self, error));
         }
@@ -273,6 +284,21 @@ impl Binder<'_> {
         self.add_aggregate(aggregate?, call.name, scope)
     }
 
+    /// The arguments of an aggregate, with those of a VARIADIC parameter as one array.
+    pub(crate) fn packed_arguments(&mut self, call: &Call<'_>, args: Vec<Scalar>) -> Result<Vec<Scalar>> {
+        let Some((written, visible)) = call.variadic.and_then(|own| Some((own, self.user_functions(&own.name.0)?)))
+        else {
+            return Ok(args);
+        };
+        let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+        match self.choose_routine(written, &visible, &types, false)? {
+            Some(chosen) if is_variadic_aggregate(chosen.function) => {
+                Ok(self.routine_arguments(written, &chosen, args)?.1)
+            }
+            _ => Ok(args),
+        }
+    }
+
     /// The column of an aggregate, in the query level that it belongs to.
     pub(crate) fn add_aggregate(&mut self, aggregate: Aggregate, name: &str, scope: &Scope<'_>) -> Result<Scalar> {
         let mut columns = Vec::new();
@@ -301,6 +327,7 @@ impl Binder<'_> {
 
     fn aggregate_parts(&mut self, call: &Call<'_>, bound: Option<Vec<Scalar>>, scope: &Scope<'_>) -> Result<Aggregate> {
         let args = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
+        let args = self.packed_arguments(call, args)?;
         if call.star && call.overloads.aggregate(&[]).is_err() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,

@@ -85,6 +85,7 @@ impl Binder<'_> {
             |function, args, data_type| WindowCall { function, args, partition_by, order_by, frame, data_type };
         // The arguments may hold aggregates of the level: sum(sum(x)) OVER ().
         let args = self.args(call.args, scope)?;
+        let args = self.packed_arguments(call, args)?;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         if let Some(BuiltinForm::Window(plain, result)) = BuiltinForm::of(call.name, &call.overloads)
             && !(call.overloads.has_routines() && call.overloads.aggregate(&types).is_ok())

@@ -53,6 +53,10 @@ impl Binder<'_> {
         let Some(own) = number(expr.pos).filter(|_| self.recorder.is_some()) else { return };
         let mut casts = self.operand_types(expr, scalar).unwrap_or_default();
         casts.iter().for_each(|(operand, to)| self.retype_constant(operand, *to));
+        casts.iter().for_each(|(operand, to)| self.record_rows(operand, *to));
+        if let ExprKind::Cast { operand, .. } = &expr.kind {
+            self.record_rows(operand, scalar.data_type());
+        }
         casts.retain(|(operand, to)| self.is_shown(operand, *to));
         let Some(recorder) = &mut self.recorder else { return };
         recorder.types.insert(own, scalar.data_type());

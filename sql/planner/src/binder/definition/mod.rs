@@ -10,6 +10,7 @@ mod implied_operators;
 mod prepare;
 mod recorder;
 mod rewrite;
+mod row_values;
 
 use std::sync::Arc;
 
@@ -67,6 +68,7 @@ impl Definer {
     ) -> Result<Definition> {
         self.define(expr.clone(), context, |binder, expr| {
             binder.over_columns(expr, columns, target)?;
+            target.into_iter().for_each(|to| binder.record_rows(expr, to));
             binder.require_noted_calls()
         })
     }
@@ -118,7 +120,8 @@ impl Definer {
             let recorder = binder
                 .recorder
                 .ok_or_else(|| SqlError::internal("parse analysis is not recording a stored definition"))?;
-            let mut rewrite = rewrite::Rewrite { recorder: &recorder, context, implied: recorder.implied.clone() };
+            let implied = recorder.implied.iter().cloned().chain(recorder.rows.dependencies()).collect();
+            let mut rewrite = rewrite::Rewrite { recorder: &recorder, context, implied };
             tree.walk_mut(&mut rewrite)?;
             return Definition::bound(&tree, rewrite.implied);
         }

@@ -100,6 +100,7 @@ pub struct Recorder {
     /// The expression that implies it. Binding is repeated with its explicit form.
     pub(super) to_write_out: Option<usize>,
     pub(super) implied: Vec<Dependency>,
+    pub(super) rows: super::row_values::RowValues,
     /// The user-defined function or operator that each name means; `None` for a built-in one.
     pub(super) routines: std::cell::RefCell<HashMap<usize, Option<Oid>>>,
     /// The extensions of built-in operators and aggregates.
@@ -222,6 +223,7 @@ impl Recorder {
             has_implied_operator: Default::default(),
             to_write_out: None,
             implied: Vec::new(),
+            rows: Default::default(),
             routines: Default::default(),
             extensions: Default::default(),
         })
@@ -407,18 +409,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes that the fields of a row type are given or read by position.
-    pub(in crate::binder) fn record_attributes_of(&mut self, data_type: DataType) {
-        if let Some(recorder) = &mut self.recorder {
-            recorder
-                .implied
-                .extend(DataType::composite(data_type.base_oid()).defining_object().map(Dependency::Attributes));
-        }
-    }
-
     /// Notes that the fields of a row type are columns of an entry that has others too. They must keep their types.
     pub(in crate::binder) fn record_fields_as_columns(&mut self, data_type: DataType) {
-        self.record_attributes_of(data_type);
         let object = DataType::composite(data_type.base_oid()).defining_object().filter(|oid| *oid >= FIRST_USER_OID);
         if let (Some(recorder), Some(oid)) = (&mut self.recorder, object) {
             let attributes = self.context.catalog.attributes(oid).unwrap_or_default();
@@ -609,7 +601,7 @@ impl Binder<'_> {
         let is_empty = matches!(&value, Datum::Array(array) if array.elements.is_empty());
         if (data_type.base == BaseType::Record || data_type.base.is_custom_range()) && !is_empty {
             // Its text has fields by position and the labels of enums by name.
-            recorder.implied.extend(catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
+            recorder.implied.extend(catalog.objects_in([data_type]).into_iter().map(Dependency::Values));
         }
         recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));
         Ok(Some(value))

@@ -398,7 +398,11 @@ impl VisitorMut for Rewrite<'_> {
 
     fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let cast = number(expr.pos).and_then(|number| self.recorder.casts.get(&number));
+        let row = number(expr.pos).and_then(|number| self.recorder.rows.marked.get(&number));
         self.finish(expr)?;
+        if let Some(object) = row {
+            *expr = markers::row(*object, markers::take(expr));
+        }
         if let Some(to) = cast {
             *expr = markers::implicit_cast(markers::take(expr), *to);
         }

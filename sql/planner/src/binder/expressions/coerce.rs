@@ -61,6 +61,8 @@ impl Binder<'_> {
             }
             let lists_fields = match &scalar {
                 Scalar::Record { names, .. } => names.as_ref().is_none_or(|names| names.row_type.relation.is_none()),
+                // Each element is converted by itself.
+                Scalar::ArrayLiteral { .. } if to.array => false,
                 other => other.data_type().is_pseudo_record(),
             };
             if lists_fields {

@@ -179,7 +179,7 @@ impl Binder<'_> {
         fields.append(&mut columns);
         let mut names = self.listed(visible, None, fields, alias)?;
         if ordinality {
-            self.record_fields_as_columns(data_type);
+            self.record_numbered(data_type);
         } else {
             self.record_populated(row_type.relation);
             names.items[0].row = Some(RowNames::new(data_type.beneath(), row_type));

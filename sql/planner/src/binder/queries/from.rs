@@ -371,6 +371,7 @@ impl Binder<'_> {
             let element = self.columns.scalar(column);
             match self.row_type(&element) {
                 Some(fields) => {
+                    self.record_attributes_of(element.data_type());
                     self.record_fields_as_columns(element.data_type());
                     columns.extend(self.expand_row(&element, &fields, &mut computed));
                 }

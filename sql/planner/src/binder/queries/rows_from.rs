@@ -1,7 +1,7 @@
 //! `ROWS FROM (f(…), g(…))` and `unnest(a, b)`: functions side by side, the first rows of all in the first row.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::ast::FromFunctions;
+use alluvium_syntax::ast::{Expr, FromFunctions, TypedColumn};
 use alluvium_types::DataType;
 
 use crate::binder::Binder;
@@ -20,6 +20,18 @@ impl Binder<'_> {
         Rel::With { ctes: vec![Cte { id, name, query, output, recursive: None, materialized: true }], input }
     }
 
+    fn only_function(
+        &mut self,
+        call: &Expr,
+        definitions: &[TypedColumn],
+        item: &FromFunctions,
+        lateral: Option<&Scope<'_>>,
+    ) -> Result<(Rel, Namespace)> {
+        let bound = self.function_in_from(call, definitions, item.ordinality, item.alias.as_ref(), lateral)?;
+        self.record_function_end(definitions.is_empty().then_some(call));
+        Ok(bound)
+    }
+
     /// A function in FROM, or several in `ROWS FROM`.
     pub(crate) fn functions_in_from(
         &mut self,
@@ -28,9 +40,9 @@ impl Binder<'_> {
     ) -> Result<(Rel, Namespace)> {
         let (calls, ordinality, alias) = (&item.functions, item.ordinality, item.alias.as_ref());
         let refused = match (calls.as_slice(), item.definitions.as_slice()) {
-            ([(call, definitions)], []) => return self.function_in_from(call, definitions, ordinality, alias, lateral),
+            ([(call, definitions)], []) => return self.only_function(call, definitions, item, lateral),
             ([(call, inner)], outer) if inner.is_empty() => {
-                return self.function_in_from(call, outer, ordinality, alias, lateral);
+                return self.only_function(call, outer, item, lateral);
             }
             ([_], _) => Some("multiple column definition lists are not allowed for the same function"),
             (_, [_, ..]) => Some("ROWS FROM() with multiple functions cannot have a column definition list"),
@@ -43,6 +55,7 @@ impl Binder<'_> {
         let mut joined: Option<(Rel, Scalar)> = None;
         for (call, definitions) in calls {
             let (rel, names) = self.function_in_from(call, definitions, true, None, lateral)?;
+            self.record_function_end(None);
             // A function without SETOF is an expression, which would be evaluated again for each row that another one reads.
             let rel =
                 if rel.is_volatile() && !matches!(rel, Rel::Function { .. }) { self.materialized(rel) } else { rel };

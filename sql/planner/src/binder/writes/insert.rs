@@ -367,7 +367,7 @@ impl Binder<'_> {
         let item = Item::new(row.table.name.clone(), None, ItemColumns::Table(row.clone()), Some(row.table.oid));
         // Only the row itself is in scope, whatever else the statement reads.
         let own = Namespace { items: vec![item], merged: None };
-        for check in &row.table.checks {
+        for check in row.table.checks.iter().filter(|check| !check.not_enforced) {
             let parsed = check.expression.expression(Some(&row.table))?;
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };

@@ -1,13 +1,21 @@
 //! The hash that assigns a row to a partition. It is PostgreSQL's, so that a dump of partitions restores in both systems.
 
 use core::net::IpAddr;
+use std::ops::Bound;
 
 use alluvium_base::error::{Result, SqlError};
 
 use super::hash;
+use crate::json::{Json, JsonRef, to_numeric};
+use crate::range::Span;
 use crate::{BaseType, DataType, Datum, Numeric, without_blanks};
 
 const SEED: u64 = 0x7A5B_2236_7996_DCFD;
+/// The flag of an empty range in PostgreSQL's stored form.
+const EMPTY_RANGE: i64 = 0x01;
+/// The flags of a `jsonb` array and object there, in both halves.
+const JSON_ARRAY: u64 = 0x4000_0000_4000_0000;
+const JSON_OBJECT: u64 = 0x2000_0000_2000_0000;
 
 /// Whether values of a type can be the key of hash partitions.
 pub fn has_partition_hash(data_type: DataType) -> bool {
@@ -39,7 +47,8 @@ pub fn has_partition_hash(data_type: DataType) -> bool {
             | Inet
             | Cidr
             | Enum
-    )
+            | Jsonb
+    ) || data_type.base.range_subtype().is_some()
 }
 
 /// The hash of a partition key. NULLs add nothing to it.
@@ -81,11 +90,63 @@ pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> 
             IpAddr::V4(address) => hash(&[&[2, inet.bits], &address.octets()[..]].concat(), seed),
             IpAddr::V6(address) => hash(&[&[3, inet.bits], &address.octets()[..]].concat(), seed),
         },
+        Datum::Jsonb(value) => of_jsonb(value.root(), seed)?,
+        Datum::Range(ranges) if base.is_multirange() => ranges.spans.iter().try_fold(1u64, |all, span| {
+            of_span(span, ranges.subtype.base, seed).map(|span| all.wrapping_mul(31).wrapping_add(span))
+        })?,
+        Datum::Range(ranges) => match ranges.spans.first() {
+            Some(span) => of_span(span, ranges.subtype.base, seed)?,
+            None => rotate_halves(of_integer(EMPTY_RANGE)),
+        },
         Datum::Array(array) => array.elements.iter().try_fold(1u64, |all, element| {
             of_value(element, base, seed).map(|element| all.wrapping_mul(31).wrapping_add(element))
         })?,
         other => return Err(SqlError::internal(format!("{other:?} is not a valid hash partition key"))),
     })
+}
+
+/// Rotates each half by one bit.
+fn rotate_halves(value: u64) -> u64 {
+    u64::from(((value >> 32) as u32).rotate_left(1)) << 32 | u64::from((value as u32).rotate_left(1))
+}
+
+fn of_span(span: &Span, subtype: BaseType, seed: u64) -> Result<u64> {
+    // A bound's hash, and its flag if it is the lower one. The flags of the upper one are the next bits.
+    let of_bound = |bound: &Bound<Datum>| match bound {
+        Bound::Included(value) => of_value(value, subtype, seed).map(|value| (value, 0x02)),
+        Bound::Excluded(value) => of_value(value, subtype, seed).map(|value| (value, 0)),
+        Bound::Unbounded => Ok((0, 0x08)),
+    };
+    let ((lower, lower_flag), (upper, upper_flag)) = (of_bound(&span.lower)?, of_bound(&span.upper)?);
+    Ok(rotate_halves(of_integer(lower_flag | upper_flag << 1, seed) ^ lower) ^ upper)
+}
+
+fn of_jsonb(root: JsonRef<'_>, seed: u64) -> Result<u64> {
+    match root.read()? {
+        Json::Array(array) if array.is_empty() => Ok(seed),
+        Json::Object(object) if object.is_empty() => Ok(seed),
+        Json::Array(_) | Json::Object(_) => add_json(0, root, seed),
+        // A scalar counts as an array of one element.
+        _ => add_json(JSON_ARRAY, root, seed),
+    }
+}
+
+/// Adds the keys and scalars of a value to a hash, in their order.
+fn add_json(so_far: u64, value: JsonRef<'_>, seed: u64) -> Result<u64> {
+    alluvium_base::supervision::descend()?;
+    let scalar = match value.read()? {
+        Json::Array(array) => return array.iter().try_fold(so_far ^ JSON_ARRAY, |all, item| add_json(all, item, seed)),
+        Json::Object(object) => {
+            return object.iter().try_fold(so_far ^ JSON_OBJECT, |all, (key, member)| {
+                add_json(rotate_halves(all) ^ hash(key.as_bytes(), seed), member, seed)
+            });
+        }
+        Json::Null => seed.wrapping_add(1),
+        Json::Bool(value) => of_integer(value.into(), seed),
+        Json::Number(digits) => of_numeric(&to_numeric(digits), seed),
+        Json::String(text) => hash(text.as_bytes(), seed),
+    };
+    Ok(rotate_halves(so_far) ^ scalar)
 }
 
 /// Integers of all widths hash alike.
