@@ -158,7 +158,8 @@ async fn the_compose_file_brings_up_a_cluster() {
         let service = service(name, found, directory.path());
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &network.name(nodes[name]), &binary()]).args(&service.arguments);
-        command.envs(&service.environment).env("ALLUVIUM_LOG", "warn");
+        // That directory is part of the image.
+        command.envs(&service.environment).env_remove("SSL_CERT_DIR").env("ALLUVIUM_LOG", "warn");
         command
     };
     let mut running = BTreeMap::new();

@@ -143,9 +143,12 @@ async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
         )
     };
     let _pages = start(format!("pageserver --shards 1 --store file://{root}objects --data-dir {root}pages"));
-    let main = start(format!("compute --temp-dir {root}a {}", files.options()));
+    let main = start(format!("compute --pool --temp-dir {root}a {}", files.options()));
     let address = main.address("psql");
+    wait_for("the primary", || told(address, "", &["SELECT pg_is_in_recovery()"]) == "f");
     admin(address, "CREATE USER app PASSWORD 'right'", "");
+    // Otherwise the next compute becomes its standby.
+    ctl("instance scale primary 1 --wait");
     ctl("branch create trial");
     let other = start(format!("compute --pool --temp-dir {root}b {}", files.options()));
     ctl("instance create trial --type primary --branch trial --wait");
