@@ -78,7 +78,13 @@ impl DdlTransaction<'_> {
             Some(_) if kind == ObjectKind::Aggregate => format!("function {name}({shown}) is not an aggregate"),
             Some(_) => format!("{name}({shown}) is not a {noun}"),
             None => {
-                let builtin = visible.builtins_at.and_then(|_| system::function_by_signature(&name.name, &oids));
+                // No call can name the input and output functions of an extension's types, but dumps grant on them.
+                let is_in_schema = |oid: &Oid| {
+                    let named = schema.and_then(|schema| catalog.schema_oid(schema));
+                    named.is_some_and(|named| catalog.built_in_functions_in(named).any(|own| own == *oid))
+                };
+                let builtin = system::function_by_signature(&name.name, &oids)
+                    .filter(|oid| visible.builtins_at.is_some() || is_in_schema(oid));
                 let message = format!("{noun} {name}({shown}) does not exist");
                 return builtin.map(Found::Builtin).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
             }

@@ -62,10 +62,6 @@ fn add_constraints(
     let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
         refuse_unsupported_attributes(&constraint.attributes)?;
-        if constraint.attributes.enforced.is_some() {
-            let message = "specifying constraint enforceability not supported for domains";
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-        }
         match &constraint.kind {
             ConstraintKind::Null | ConstraintKind::NotNull(_) => {
                 let null = constraint.kind == ConstraintKind::Null;

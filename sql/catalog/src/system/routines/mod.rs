@@ -251,9 +251,11 @@ fn routine(oid: u32) -> Option<&'static Routine> {
     BY_OID.get(&oid).copied()
 }
 
-/// The OID of every function, with the name of its extension if it has one.
+/// The OID of every function whose signature can be written, with the name of its extension if it has one.
 pub(crate) fn functions_with_extensions() -> impl Iterator<Item = (u32, Option<&'static str>)> {
-    with_extensions().map(|(routine, extension)| (routine.oid, extension))
+    let has_no_name = |arg: &u32| types::PSEUDO_TYPES.iter().any(|(oid, ..)| oid == arg);
+    let named = with_extensions().filter(move |(routine, _)| !routine.args.iter().any(has_no_name));
+    named.map(|(routine, extension)| (routine.oid, extension))
 }
 
 /// The functions of a name: the OID and the number of arguments of each.
