@@ -1,7 +1,7 @@
 //! An admin port with TLS. It answers health checks without TLS too: a load balancer sends many each second, and they carry no secret.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_control::admin::ErrorBody;
@@ -15,14 +15,16 @@ use axum::response::IntoResponse;
 use axum::serve::{Listener, ListenerExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::options::certificates::Certificate;
 
 const HEALTH_CHECKS: [&str; 5] = ["/healthz", "/readyz", "/primary", "/replica", "/read-only"];
-/// Connections that wait for their first byte or their handshake; further callers wait to be accepted.
+/// Connections that wait for their first byte or their handshake. A further one ends the oldest, so that silent callers cannot
+/// hold up health checks.
 const MAX_HANDSHAKES: usize = 256;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// After an accept that failed: descriptors may have run out.
@@ -52,9 +54,11 @@ impl Port {
         match self {
             Port::Plain(listener) => spawn(listener, router),
             Port::Public(listener, certificate) => {
-                sort(listener, router, false, move || certificate.borrow().acceptor())
+                sort(listener, router, false, HANDSHAKE_WITHIN, move || certificate.borrow().acceptor())
             }
-            Port::Internal(listener, tls) => sort(listener, router, true, move || tls.admin_acceptor()),
+            Port::Internal(listener, tls) => {
+                sort(listener, router, true, HANDSHAKE_WITHIN, move || tls.admin_acceptor())
+            }
         }
     }
 }
@@ -74,6 +78,7 @@ fn sort(
     listener: TcpListener,
     router: Router,
     trusts_loopback: bool,
+    handshake_within: Duration,
     acceptor: impl Fn() -> TlsAcceptor + Send + 'static,
 ) {
     let only_health_checks = async |request: Request, next: Next| match HEALTH_CHECKS.contains(&request.uri().path()) {
@@ -86,10 +91,9 @@ fn sort(
         spawn(Sorted(receiver), router);
         sender
     });
-    let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     tokio::spawn(async move {
+        let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
         loop {
-            let permit = handshakes.clone().acquire_owned().await.expect("never closed");
             let (socket, from) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -98,10 +102,15 @@ fn sort(
                     continue;
                 }
             };
+            handshakes.retain(|handshake| !handshake.is_finished());
+            if handshakes.len() >= MAX_HANDSHAKES
+                && let Some(oldest) = handshakes.pop_front()
+            {
+                oldest.abort();
+            }
             let (limited, full, acceptor) = (limited.clone(), full.clone(), acceptor());
-            tokio::spawn(async move {
-                let _permit = permit;
-                match timeout(HANDSHAKE_WITHIN, open(socket, acceptor)).await {
+            handshakes.push_back(tokio::spawn(async move {
+                match timeout(handshake_within, open(socket, acceptor)).await {
                     Ok(Ok((stream, is_encrypted))) => {
                         let is_private = is_encrypted || (trusts_loopback && from.ip().to_canonical().is_loopback());
                         drop((if is_private { full } else { limited }).send((stream, from)).await);
@@ -109,7 +118,7 @@ fn sort(
                     Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
                     Err(_) => tracing::debug!(%from, "a TLS handshake timed out"),
                 }
-            });
+            }));
         }
     });
 }
@@ -145,5 +154,33 @@ impl Listener for Sorted {
 
     fn local_addr(&self) -> std::io::Result<SocketAddr> {
         Err(std::io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_transport::tls::{Tls, trial};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn silent_connections_give_way_to_a_health_check() {
+        let made = trial::make(vec!["localhost".to_owned()]).unwrap();
+        let tls = Tls::new(made.authority.as_bytes(), made.certificate.as_bytes(), made.key.as_bytes()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let router: Router = Router::new().route("/healthz", axum::routing::get(|| async { "ok" }));
+        sort(listener, router, false, Duration::from_secs(3600), move || tls.admin_acceptor());
+        let mut silent = Vec::new();
+        for _ in 0..MAX_HANDSHAKES {
+            silent.push(TcpStream::connect(address).await.unwrap());
+        }
+        let (mut check, mut answer) = (TcpStream::connect(address).await.unwrap(), String::new());
+        check.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await.unwrap();
+        let patience = Duration::from_secs(60);
+        timeout(patience, check.read_to_string(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        assert!(timeout(patience, silent[0].read_u8()).await.unwrap().is_err(), "the oldest is closed");
     }
 }
