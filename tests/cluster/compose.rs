@@ -307,6 +307,21 @@ fn health_checks_take_less_than_two_percent_of_a_core() {
 }
 
 #[test]
+fn the_encryption_key_outlives_the_loss_of_the_other_secrets() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (all, copies) = (directory.path().join("all"), directory.path().join("copies"));
+    let make = || {
+        let mut ctl = Command::new(binary());
+        ctl.args(["ctl", "secrets"]).arg(&all).arg("--distribute").arg(&copies);
+        tools::succeeded("ctl secrets", ctl.output().expect("it starts"));
+        std::fs::read_to_string(copies.join("encryption/encryption-key")).expect("it has been made")
+    };
+    let key = make();
+    std::fs::remove_dir_all(&all).expect("it can be removed");
+    assert_eq!(make(), key);
+}
+
+#[test]
 fn every_container_gets_only_its_own_secrets() {
     let file = yaml(&read("compose/compose.yaml"));
     for (name, found) in file["services"].as_mapping().expect("services") {

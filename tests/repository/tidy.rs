@@ -383,8 +383,9 @@ fn one_version_number_everywhere() {
 /// A failed fsync makes untrue what rests on one, and each of these has its test (FAULTS 6). Caches and temporary files sync
 /// nothing, because nothing rests on them.
 #[test]
-fn only_the_log_and_the_local_object_store_sync_files() {
-    const SYNCING: [&str; 2] = ["logstore/src/disk/local.rs", "storage/src/object/durable_local.rs"];
+fn only_the_log_the_local_object_store_and_secrets_are_synced() {
+    const SYNCING: [&str; 3] =
+        ["alluvium/src/ctl/secrets/mod.rs", "logstore/src/disk/local.rs", "storage/src/object/durable_local.rs"];
     let calls = ["sync_all", "sync_data", "fsync(", "fdatasync(", "syncfs("];
     let sources = texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
     let syncing = sources.filter(|(_, text)| calls.iter().any(|call| text.contains(call))).map(|(path, _)| path);

@@ -7,7 +7,7 @@ pub(super) mod accounts;
 mod certificates;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -123,10 +123,17 @@ fn random_text() -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Makes a file that only its owner may read.
+/// Makes a file that only its owner may read, and syncs its content.
 pub fn create(path: &Path, text: &str) -> Result<(), String> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| format!("{}: {error}", path.display()))
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+    written.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Makes a file's name durable. A crash must not lose a key with which data has been encrypted.
+fn sync_name(path: &Path) -> Result<(), String> {
+    let synced = File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
+    synced.map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Replaces a file by one that only its owner may read. Readers see the old text or the new one.
@@ -135,7 +142,8 @@ fn replace(path: &Path, text: &str) -> Result<(), String> {
     // One may be left from a process that had this number.
     let _ = std::fs::remove_file(&new);
     create(&new, text)?;
-    std::fs::rename(&new, path).map_err(|error| format!("{}: {error}", path.display()))
+    std::fs::rename(&new, path).map_err(|error| format!("{}: {error}", path.display()))?;
+    sync_name(path)
 }
 
 fn token_line(scope: &str, name: &str, token: &str) -> String {
@@ -156,8 +164,24 @@ impl Files {
         let path = self.directory.join(name);
         if !path.exists() {
             create(&path, &make())?;
+            sync_name(&path)?;
         }
         self.read(name)
+    }
+
+    /// Saves the distributed encryption key before it is overwritten: it is the last copy if the directory was lost, or restored
+    /// from an older state. A directory without a key goes on with that one.
+    fn save_distributed_key(&self) -> Result<(), String> {
+        let copy = self.distribute.as_ref().map(|root| root.join("encryption").join(ENCRYPTION_KEY));
+        let Some(copy) = copy.filter(|copy| copy.exists()) else { return Ok(()) };
+        let distributed = tokens::read(&copy)?;
+        if !self.has(ENCRYPTION_KEY) {
+            return self.write(ENCRYPTION_KEY, &distributed);
+        }
+        if self.read(ENCRYPTION_KEY)? == distributed {
+            return Ok(());
+        }
+        self.write(&format!("{ENCRYPTION_KEY}-replaced-{}", fingerprint(&distributed)), &distributed)
     }
 
     fn distribute(&self) -> Result<(), String> {
@@ -205,7 +229,7 @@ impl Files {
         checked.extend(accounts::take_imported(&mut given)?);
         if let Some((name, keys)) = given.remove_entry(ENCRYPTION_KEY) {
             let is_key = |word: &str| word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-            if keys.trim().is_empty() || !keys.split_whitespace().all(is_key) {
+            if keys.trim().is_empty() || !keys.lines().map(str::trim).all(|line| line.is_empty() || is_key(line)) {
                 return Err(format!("--import: each line of {name} must have 64 hexadecimal digits"));
             }
             // It may be the only copy of a key that is still needed.
@@ -293,6 +317,7 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
     if let (Some(key), Some(secret)) = (&arguments.store_access_key, &arguments.store_secret_key) {
         files.write(STORE_CREDENTIALS, &accounts::credentials_text(key, secret))?;
     }
+    files.save_distributed_key()?;
     if let Some(directory) = &arguments.import {
         files.import(directory)?;
     }
