@@ -382,6 +382,11 @@ impl Front {
         if let Some(others) = others
             && let Some(address) = others.instance(&branch).await?
         {
+            // The instance may see this compute's address instead of the client's, and so apply another rule.
+            if demand.needs_certificate {
+                let error = SqlError::unsupported("relaying a connection that requires a client certificate");
+                return Err(error.with_hint("Connect to the address of the branch's own instance.").into());
+            }
             let slot = Slot::take(&self.relays, ordinary_limit)?;
             let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
             let relay = Relay::open(address, (origin.client, &branch), &startup, tls).await?;

@@ -30,6 +30,8 @@ pub(crate) struct Demand {
     method: Method,
     /// The rule requires a certificate for this role, and the client's is for another.
     has_foreign_certificate: bool,
+    /// The rule requires a certificate, which a relay cannot pass on.
+    pub(crate) needs_certificate: bool,
     address: IpAddr,
     /// There are no rules, and the client is on loopback where that is trusted: it may take any role of any branch.
     pub(crate) is_unrestricted: bool,
@@ -53,7 +55,13 @@ impl Front {
         let Some(file) = &self.config.rules else {
             let is_unrestricted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
             let method = if is_unrestricted { Method::Trust } else { Method::Scram };
-            return Ok(Demand { method, has_foreign_certificate: false, address, is_unrestricted });
+            return Ok(Demand {
+                method,
+                has_foreign_certificate: false,
+                needs_certificate: false,
+                address,
+                is_unrestricted,
+            });
         };
         let (rules, is_encrypted) = (file.in_force(), stream.is_encrypted());
         let client = Client { address, is_encrypted, user, database };
@@ -77,7 +85,8 @@ impl Front {
             let certificate = certificate.ok_or_else(|| refusal("connection requires a valid client certificate"))?;
             has_foreign_certificate = check == ClientCheck::Full && certificate.common_name.as_deref() != Some(user);
         }
-        Ok(Demand { method, has_foreign_certificate, address, is_unrestricted: false })
+        let needs_certificate = rule.client_check.is_some();
+        Ok(Demand { method, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
     }
 
     /// Authenticates the client. A role that is unknown, or has no usable password, fails like a wrong password.
