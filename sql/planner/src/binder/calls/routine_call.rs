@@ -256,6 +256,10 @@ impl<'c> Binder<'c> {
             initial: mode.initial.as_ref().map_or(Ok(Datum::Null), |initial| text::parse(initial, types[0], eval))?,
             types,
         };
+        // No cast checks the initial state, and it can become the result.
+        if self.recorder.is_none() && !steps.initial.is_null() {
+            eval.check_domain(&steps.initial, steps.types[0])?;
+        }
         let parts = || std::iter::once(&steps.transition).chain(&steps.finish);
         parts().for_each(|part| eval.session.functions_were_read(part.name()));
         let volatility = parts().map(FunctionRef::volatility).max().unwrap_or(Volatility::Volatile);
