@@ -170,12 +170,18 @@ impl SessionContext {
     /// Checks the body of a new routine, unless `check_function_bodies` is off.
     pub(super) fn check_function(self: Arc<Self>, oid: Oid) -> Result<()> {
         let function = self.catalog()?.function(oid).cloned().ok_or_else(|| dropped(&oid.to_string()))?;
-        if function.body.is_none() && self.settings.lock().raw("check_function_bodies") != "on" {
+        let is_off = self.settings.lock().raw("check_function_bodies") != "on";
+        if function.body.is_none() && is_off {
             return Ok(());
         }
         let runner = Arc::clone(&self).routine_runner()?;
         let _frame = self.enter_routine(None, &function.settings)?;
-        Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function)
+        let checked = Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function);
+        match checked {
+            // A dump creates routines before the keys that their ON CONFLICT needs.
+            Err(error) if is_off && error.state() == SqlState::INVALID_COLUMN_REFERENCE => Ok(()),
+            other => other,
+        }
     }
 }
 

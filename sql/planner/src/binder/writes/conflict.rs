@@ -46,7 +46,13 @@ impl Binder<'_> {
         let mut choice = None;
         let arbiter = match &clause.target {
             None => None,
-            Some(wanted) => Some(self.arbiter(wanted, target, &mut choice)?),
+            Some(wanted) => match self.arbiter(wanted, target, &mut choice) {
+                // A definition does not store its arbiter, and a dump creates routines before keys.
+                Err(error) if self.recorder.is_some() && error.state() == SqlState::INVALID_COLUMN_REFERENCE => {
+                    Some(None)
+                }
+                found => Some(found?),
+            },
         };
         let named = arbiter.iter().flatten();
         if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
