@@ -69,6 +69,13 @@ pub(crate) fn operator(
     casts: Casts<'_>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
+    let alike = match *given.as_slice() {
+        [typed, untyped] | [untyped, typed] if untyped.is_unknown() => vec![typed; 2],
+        _ => given.clone(),
+    };
+    if let Some(candidate) = of_domains(candidates, &alike, names) {
+        return Ok(candidate.resolved(&given));
+    }
     // An untyped operand is first taken to be of the other's type, without its modifier and its domain.
     let assumed: Vec<DataType> = match given.as_slice() {
         [left, right] if left.is_unknown() && !right.is_unknown() => vec![right.bare(), *right],
@@ -146,6 +153,21 @@ struct Candidate<'f, F> {
     function: &'f F,
     wants: Vec<DataType>,
     result: DataType,
+}
+
+/// The candidate that is declared for the very domains of the arguments. All other steps take a domain for its base type.
+fn of_domains<'f, F: Overload>(
+    functions: &'f [F],
+    given: &[DataType],
+    names: Option<&EvalContext>,
+) -> Option<Candidate<'f, F>> {
+    if !given.iter().any(|data_type| data_type.has_domain()) {
+        return None;
+    }
+    let oids = |types: &[DataType]| types.iter().map(|data_type| data_type.declared_oid()).collect::<Vec<_>>();
+    let found =
+        functions.iter().find(|function| !function.is_builtin() && oids(function.signature().args) == oids(given))?;
+    candidate(found, given, names, &[])
 }
 
 fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Option<Resolved<F>> {
@@ -229,6 +251,9 @@ fn select<F: Overload>(
     names: Option<&EvalContext>,
     casts: Casts<'_>,
 ) -> Selection<F> {
+    if let Some(candidate) = of_domains(functions, given, names) {
+        return Selection::One(candidate.resolved(given));
+    }
     if let Some(resolved) = exact(functions, given, names) {
         return Selection::One(resolved);
     }
