@@ -18,10 +18,10 @@ resources: [log.yaml, pages.yaml, compactor.yaml, cache.yaml, compute.yaml, cont
 # For TLS, see tls/kustomization.yaml.
 # components: [tls]
 images:
-  - {name: alluvium-log, newName: registry.example/alluvium, newTag: "0.2.0"}
-  - {name: alluvium-pages, newName: registry.example/alluvium, newTag: "0.2.0"}
-  - {name: alluvium-compute, newName: registry.example/alluvium, newTag: "0.2.0"}
-  - {name: alluvium-control, newName: registry.example/alluvium, newTag: "0.2.0"}
+  - {name: alluvium-log, newName: registry.example/alluvium, newTag: "0.3.0"}
+  - {name: alluvium-pages, newName: registry.example/alluvium, newTag: "0.3.0"}
+  - {name: alluvium-compute, newName: registry.example/alluvium, newTag: "0.3.0"}
+  - {name: alluvium-control, newName: registry.example/alluvium, newTag: "0.3.0"}
 configMapGenerator:
   # The cluster's identity and its store are shared. This ConfigMap's name has no hash, so a change restarts nothing: apply it with
   # `kubectl rollout restart`, one tier at a time.
