@@ -13,10 +13,10 @@
 //! corruption: a damaged record may be cut off only if no later record says that it had been durable.
 //!
 //! In an encrypted log, entries and checkpoints have bit 7 of their kind set, and their payload is sealed under the segment's
-//! sequence number, the kind, the index and the term. Its salt is random, because Raft uses indexes and offsets again. The checksums
-//! cover the ciphertext, so a wrong key is never taken for a torn tail.
+//! sequence number, the kind, the index and the term. Its nonce is none of these, because Raft uses indexes and offsets again. The
+//! checksums cover the ciphertext, so a wrong key is never taken for a torn tail.
 
-use alluvium_storage::encryption::{DataKeys, Purpose, UnsealError};
+use alluvium_storage::encryption::{DataKeys, Purpose, Series, UnsealError};
 use bytes::Bytes;
 
 /// Size of a record's header.
@@ -145,54 +145,50 @@ pub fn put_record(
     synced_bytes: u64,
     parts: &[&[u8]],
 ) {
-    put_stored(buffer, sequence, kind as u8, (index, term), synced_bytes, parts);
+    let payload = |buffer: &mut Vec<u8>| parts.iter().for_each(|part| buffer.extend_from_slice(part));
+    put_stored(buffer, sequence, kind as u8, (index, term), synced_bytes, payload);
 }
 
 /// The same with an encrypted payload, which is [`alluvium_storage::encryption::SEAL_BYTES`] longer.
 pub fn put_encrypted_record(
     buffer: &mut Vec<u8>,
-    (sequence, keys): (u64, &DataKeys),
+    (sequence, series): (u64, &mut Series),
     kind: RecordKind,
     position: (u64, u64),
     synced_bytes: u64,
     parts: &[&[u8]],
 ) {
-    let sealed = keys.seal(Purpose::LogRecord, sealed_name(sequence, kind, position).as_flattened(), parts);
-    put_stored(buffer, sequence, kind as u8 | ENCRYPTED, position, synced_bytes, &[&sealed]);
+    let payload =
+        |buffer: &mut Vec<u8>| series.seal(sealed_name(sequence, kind, position).as_flattened(), parts, buffer);
+    put_stored(buffer, sequence, kind as u8 | ENCRYPTED, position, synced_bytes, payload);
 }
 
 fn sealed_name(sequence: u64, kind: RecordKind, (index, term): (u64, u64)) -> [[u8; 8]; 4] {
     [sequence, kind as u64, index, term].map(u64::to_le_bytes)
 }
 
+/// `payload` appends the stored payload.
 fn put_stored(
     buffer: &mut Vec<u8>,
     sequence: u64,
     kind: u8,
     (index, term): (u64, u64),
     synced_bytes: u64,
-    parts: &[&[u8]],
+    payload: impl FnOnce(&mut Vec<u8>),
 ) {
-    let length: usize = parts.iter().map(|part| part.len()).sum();
-    assert!(length <= MAX_PAYLOAD_BYTES, "record payload of {length} bytes exceeds {MAX_PAYLOAD_BYTES}");
-    let mut payload_crc = crc32fast::Hasher::new();
-    for part in parts {
-        payload_crc.update(part);
-    }
     let start = buffer.len();
-    buffer.extend_from_slice(&MAGIC.to_le_bytes());
-    buffer.push(VERSION);
-    buffer.push(kind);
-    buffer.extend_from_slice(&(length as u32).to_le_bytes());
-    buffer.extend_from_slice(&index.to_le_bytes());
-    buffer.extend_from_slice(&term.to_le_bytes());
-    buffer.extend_from_slice(&synced_bytes.to_le_bytes());
-    buffer.extend_from_slice(&payload_crc.finalize().to_le_bytes());
-    let header_crc = header_checksum(sequence, &buffer[start..start + 36]);
-    buffer.extend_from_slice(&header_crc.to_le_bytes());
-    for part in parts {
-        buffer.extend_from_slice(part);
-    }
+    buffer.extend_from_slice(&[0; RECORD_HEADER_BYTES]);
+    payload(buffer);
+    let (header, payload) = buffer[start..].split_at_mut(RECORD_HEADER_BYTES);
+    let length = payload.len();
+    assert!(length <= MAX_PAYLOAD_BYTES, "record payload of {length} bytes exceeds {MAX_PAYLOAD_BYTES}");
+    header[..2].copy_from_slice(&MAGIC.to_le_bytes());
+    (header[2], header[3]) = (VERSION, kind);
+    header[4..8].copy_from_slice(&(length as u32).to_le_bytes());
+    header[8..32].copy_from_slice([index, term, synced_bytes].map(u64::to_le_bytes).as_flattened());
+    header[32..36].copy_from_slice(&crc32fast::hash(payload).to_le_bytes());
+    let header_crc = header_checksum(sequence, &header[..36]);
+    header[36..].copy_from_slice(&header_crc.to_le_bytes());
     buffer.resize(start + record_bytes(length), 0);
 }
 
@@ -239,7 +235,7 @@ impl RecordHeader {
         match keys {
             Some(keys) if self.is_encrypted => {
                 let name = sealed_name(sequence, self.kind, (self.index, self.term));
-                keys.unseal(Purpose::LogRecord, name.as_flattened(), &payload)
+                Series::unseal(keys, Purpose::LogRecord, name.as_flattened(), &payload)
                     .map(Bytes::from)
                     .map_err(KeyMismatch::Wrong)
             }

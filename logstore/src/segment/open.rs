@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use alluvium_storage::encryption::{Purpose, Series};
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::checkpoint::Checkpoint;
@@ -285,6 +286,7 @@ fn writer(
     active: Arc<Segment>,
 ) -> SegmentLog {
     SegmentLog {
+        series: disk.keys().map(|keys| Series::new(keys.clone(), Purpose::LogRecord)),
         disk,
         set,
         spare,

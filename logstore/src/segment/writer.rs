@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-use alluvium_storage::encryption::SEAL_BYTES;
+use alluvium_storage::encryption::{SEAL_BYTES, Series};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use raft::eraftpb::{Entry, EntryType, HardState};
 
@@ -69,6 +69,8 @@ pub struct SegmentLog {
     /// The segment before, until its end is known to be durable.
     pub(super) before: Option<Before>,
     pub(super) buffer: Vec<u8>,
+    /// Encrypts the records of a log that has keys.
+    pub(super) series: Option<Series>,
     pub(super) hard_state: HardState,
     pub(super) last_index: u64,
     pub(super) since_checkpoint_bytes: u64,
@@ -338,8 +340,8 @@ impl SegmentLog {
 
     fn put(&mut self, kind: RecordKind, position: (u64, u64), parts: &[&[u8]]) {
         let (buffer, sequence) = (&mut self.buffer, self.active.sequence());
-        match self.active.keys().filter(|_| kind.has_data()) {
-            Some(keys) => put_encrypted_record(buffer, (sequence, keys), kind, position, self.synced_bytes, parts),
+        match self.series.as_mut().filter(|_| kind.has_data()) {
+            Some(series) => put_encrypted_record(buffer, (sequence, series), kind, position, self.synced_bytes, parts),
             None => put_record(buffer, sequence, kind, position, self.synced_bytes, parts),
         }
     }

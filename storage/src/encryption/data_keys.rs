@@ -57,10 +57,15 @@ impl DataKeys {
         is_same_ring
     }
 
+    pub(super) fn salt<const BYTES: usize>(&self) -> [u8; BYTES] {
+        let mut salt = [0; BYTES];
+        (self.random)(&mut salt);
+        salt
+    }
+
     /// The key number, the salt and the cipher of a new write. There must be a key.
     pub(crate) fn begin(&self, purpose: Purpose, name: &[u8]) -> (u32, [u8; SALT_BYTES], Cipher) {
-        let (number, mut salt) = (self.count(), [0; SALT_BYTES]);
-        (self.random)(&mut salt);
+        let (number, salt) = (self.count(), self.salt());
         (number, salt, self.cipher(number, purpose, &salt, name).expect("the key ring has been read"))
     }
 

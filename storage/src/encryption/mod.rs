@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   master key ──wraps──► key ring: data keys 1, 2, … ──HMAC(purpose, salt, name)──► the key of one write
-//!   (the operator's)      (one in each store, one beside each log)                   (an object, a record, a page)
+//!   (the operator's)      (one in each store, one beside each log)                   (an object, a page, a series of records)
 //! ```
 //!
 //! Rules:
-//! 1. No AES key encrypts more than one write. Each write derives its own from a new salt, and its nonces count from zero. So the
-//!    limits of GCM on random nonces and on the data under one key are never approached, however old a data key is.
+//! 1. No AES key encrypts more than one write, or one bounded [`Series`]. Each derives its own from a new salt, and its nonces count
+//!    from zero. So the limits of GCM on random nonces and on the data under one key are never approached.
 //! 2. Bytes that fail authentication are never returned. Where a reader has checksums and repairs of its own, [`FILLER`] stands in
 //!    their place, and the reader treats it as any other damage.
 //! 3. A key that is missing or wrong is an error, never damage: nothing is repaired, cut off or overwritten because of it.
@@ -20,6 +20,7 @@ mod data_keys;
 mod key;
 mod master;
 pub(crate) mod ring;
+mod series;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ pub use data_keys::{DataKeys, SEAL_BYTES, UnsealError};
 pub(crate) use key::{Cipher, Key, SALT_BYTES, TAG_BYTES};
 pub use key::{Purpose, Random};
 pub use master::{Fingerprint, MAX_MASTER_KEYS, MasterKeys};
+pub use series::Series;
 
 /// The byte that replaces content which fails authentication. No stored format accepts a run of it.
 pub const FILLER: u8 = 0xDB;

@@ -48,6 +48,7 @@ fn a_stored_ring_and_message_stay_readable() {
     let ring = SealedRing::decode(&unhex(RING).into()).unwrap().unwrap();
     let keys = DataKeys::new(ring.open(&master_keys(&[1])).unwrap(), insecure_random);
     assert_eq!(keys.unseal(Purpose::LogRecord, b"name", &unhex(MESSAGE)).unwrap(), b"alluvium");
+    assert_eq!(Series::unseal(&keys, Purpose::LogRecord, b"name", &unhex(OF_SERIES)).unwrap(), b"alluvium");
 }
 
 const RING: &str = "\
@@ -55,6 +56,46 @@ const RING: &str = "\
     5f286d76c8340c1b1a88177a0939cf39ff4a1371cb614e4b16512d135257001b2080bec44bd67f59dda7db356bcfc615a216\
     5b16e3c08edf2802d7ac2c4d7ca88d6197c3a4964d";
 const MESSAGE: &str = "0200000006060606060606060606060606060606c131d4d3eaa740ec00f498a8e74d8b0f6d1088cd6aae9e57";
+const OF_SERIES: &str = "02000000070707070707070707070707030000008e87ee5461f6372260a6dc85bebd5f55e0ec193fb08eed3c";
+
+fn in_series(series: &mut Series, message: &[u8]) -> Vec<u8> {
+    let mut sealed = b"before".to_vec();
+    series.seal(b"name", &[message], &mut sealed);
+    sealed.split_off(6)
+}
+
+#[test]
+fn a_message_of_a_series_opens_only_as_it_was_sealed() {
+    let keys = DataKeys::ephemeral(insecure_random);
+    let mut series = Series::new(keys.clone(), Purpose::LogRecord);
+    let (first, sealed) = (in_series(&mut series, b"the same"), in_series(&mut series, b"the same"));
+    assert_eq!((&first[..16], sealed.len()), (&sealed[..16], 8 + SEAL_BYTES));
+    assert_ne!(first[20..28], sealed[20..28]);
+    let unseal = |name: &[u8], sealed: &[u8]| Series::unseal(&keys, Purpose::LogRecord, name, sealed);
+    assert_eq!(unseal(b"name", &sealed).unwrap(), b"the same");
+    assert!(unseal(b"other", &sealed).is_err() && Series::unseal(&keys, Purpose::Object, b"name", &sealed).is_err());
+    for at in 0..sealed.len() {
+        let mut flipped = sealed.clone();
+        flipped[at] ^= 1;
+        assert!(unseal(b"name", &flipped).is_err() && unseal(b"name", &sealed[..at]).is_err(), "byte {at}");
+    }
+}
+
+#[test]
+fn a_series_ends_when_it_is_full_and_at_a_rotation() {
+    let (first, second) = (Key::generate(insecure_random), Key::generate(insecure_random));
+    let keys = DataKeys::new(vec![first.clone()], insecure_random);
+    let mut series = Series::new(keys.clone(), Purpose::LogRecord);
+    let large = in_series(&mut series, &vec![0; series::MAX_SERIES_BYTES - SEAL_BYTES - 1]);
+    let (last, next) = (in_series(&mut series, b""), in_series(&mut series, b""));
+    assert!(last[..16] == large[..16] && next[4..16] != large[4..16] && next[16..20] == [0; 4]);
+    assert!(keys.extend(vec![first, second]));
+    let rotated = in_series(&mut series, b"");
+    assert_eq!((next[0], rotated[0]), (1, 2));
+    assert!(
+        [last, next, rotated].iter().all(|sealed| Series::unseal(&keys, Purpose::LogRecord, b"name", sealed).is_ok())
+    );
+}
 
 #[test]
 fn damage_of_a_ring_is_told_from_a_wrong_key_and_a_newer_format() {

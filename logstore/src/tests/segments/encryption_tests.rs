@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::encryption::DataKeys;
+use alluvium_storage::encryption::{DataKeys, Purpose, Series};
 use alluvium_storage::testing::insecure_random;
 use bytes::Bytes;
 use raft::eraftpb::Entry;
@@ -58,7 +58,8 @@ fn a_log_opens_only_with_the_key_that_wrote_it_and_is_otherwise_unchanged() {
 #[test]
 fn a_payload_is_bound_to_its_segment_kind_index_and_term() {
     let (keys, mut record) = (DataKeys::ephemeral(insecure_random), Vec::new());
-    put_encrypted_record(&mut record, (5, &keys), RecordKind::Entry, (7, 2), 0, &[MARKER]);
+    let mut series = Series::new(keys.clone(), Purpose::LogRecord);
+    put_encrypted_record(&mut record, (5, &mut series), RecordKind::Entry, (7, 2), 0, &[MARKER]);
     let header = decode_header(5, record.first_chunk().unwrap(), 1 << 20).unwrap();
     let payload = Bytes::from(record).slice(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + header.length_bytes);
     assert_eq!(header.decrypt(5, Some(&keys), payload.clone()).unwrap(), MARKER);
