@@ -437,6 +437,10 @@ impl LogStore {
         self.local_client()
     }
 
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.disk.keys().is_some()
+    }
+
     pub(crate) fn local_client(&self) -> Arc<LocalClient> {
         self.client.clone()
     }

@@ -3,10 +3,12 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
+use alluvium_logstore::client::MetadataClient;
+
 use super::{assert_refused, files, key_file, run, words};
 use crate::faults::damage::largest_file;
 use crate::harness::cluster::{Cluster, query};
-use crate::harness::log_nodes::LogNodes;
+use crate::harness::log_nodes::{CLUSTER, LogNodes};
 use crate::harness::{Program, state, wait_for};
 
 const TABLE: &str = "CREATE TABLE t AS SELECT n, md5(n::text) AS v FROM generate_series(1, 8000) n";
@@ -169,4 +171,47 @@ async fn a_restore_encrypts_a_database_whose_damage_is_then_reported_and_repaire
     wait_for("the repair", || std::fs::read(&layer).map_or(true, |bytes| bytes != flipped));
     program.stop();
     assert_eq!(rows(&data, &store), "8000");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_alone_keeps_out_processes_without_its_key() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (path, root) = (directory.path(), directory.path().display());
+    let (key, wrong) = (key_option(path, "key", &[1]), key_option(path, "wrong", &[2]));
+    let mut nodes = LogNodes::start_with(path, 3, &words(&key));
+    // At once, whether or not the nodes have published their keys.
+    let compute = format!("compute {PORTS} --log {} --temp-dir {root}/compute", nodes.addresses().join(","));
+    assert_refused(&compute, "the cluster is encrypted");
+    assert_refused(&format!("{compute} {wrong}"), "wrong encryption key");
+    nodes.wait_in_sync(&[1, 2, 3]).await;
+    let (marker, log) = ("qZ7xK2vW9jR4mT6y", nodes.client());
+    log.compare_and_swap("marker", None, Some(marker.into())).await.expect("there is a leader");
+
+    // A node returns without its disk and its key, while the others are down.
+    (1..=3).for_each(|node| nodes.kill(node));
+    nodes.wipe(3);
+    let options = std::mem::take(&mut nodes.options);
+    nodes.start_node(3);
+    nodes.options = options;
+    (1..=2).for_each(|node| nodes.start_node(node));
+    nodes.wait_for("a leader", |_| true).await;
+    // Many attempts to join.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    nodes.kill(3);
+    let has_marker = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).expect("a file")).contains(marker);
+    assert!(!files(&nodes.data_dir(3)).iter().any(has_marker));
+
+    // The same while they run.
+    nodes.wipe(3);
+    let peers = [1, 2, 3].map(|node| format!("{node}={}", nodes.address(node))).join(",");
+    let node = format!("logstore --node-id 3 --cluster-id {CLUSTER} --peers {peers} --data-dir {root}/log-3");
+    assert_refused(&node, "the cluster is encrypted");
+    assert_refused(&format!("{node} {wrong}"), "wrong encryption key");
+    assert!(contents(&nodes.data_dir(3)).is_empty());
+    nodes.start_node(3);
+    nodes.wait_in_sync(&[1, 2, 3]).await;
+
+    let plain = LogNodes::start(&path.join("plain"), 1);
+    let compute = format!("compute {PORTS} --log {} --temp-dir {root}/compute {key}", plain.address(1));
+    assert_refused(&compute, "the cluster is not encrypted");
 }

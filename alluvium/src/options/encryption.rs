@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use alluvium_cluster::log_keys;
-use alluvium_logstore::client::MetadataClient;
+use alluvium_cluster::{Refusal, RefusalKind, log_keys};
+use alluvium_logstore::grpc::RemoteLog;
 use alluvium_logstore::segment::parse_file_name;
 use alluvium_storage::encryption::{MasterKeys, local};
 use alluvium_storage::object::{KeyRing, ObjectError, ObjectStore, RING_OBJECTS};
@@ -24,6 +24,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const REFRESH_EVERY: Duration = Duration::from_secs(10);
 /// A store that takes longer to show its ring is away. The key is then checked at its first use.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// Pause between two questions to a log that does not answer, or has not published its keys.
+const ASK_LOG_EVERY: Duration = Duration::from_millis(50);
 
 /// The source of the master keys. An empty variable names none.
 #[derive(Args, Clone, Default)]
@@ -142,24 +144,35 @@ impl EncryptionArguments {
         Ok(Some(ring))
     }
 
-    /// Refuses a process that lacks the key of an encrypted log. A compute may have no store that would tell.
-    pub async fn check_against_log(&self, metadata: &dyn MetadataClient) -> Result<(), String> {
-        let nodes = loop {
-            match log_keys::load(metadata).await {
-                Ok(nodes) => break nodes,
-                Err(refusal) if refusal.kind == alluvium_cluster::RefusalKind::Unavailable => {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
+    /// Refuses a key that is wrong, missing or not expected in the cluster of `log`. A process may have no store that would tell.
+    /// It waits for as long as the log does not answer.
+    pub async fn check_against_log(&self, log: &RemoteLog) -> Result<(), String> {
+        let own = self.masters()?.map(|masters| masters.fingerprints());
+        loop {
+            match async { Ok::<_, Refusal>((log_keys::load(log).await?, log.is_encrypted().await?)) }.await {
+                Ok((nodes, is_encrypted)) => match (&own, is_encrypted) {
+                    (None, false) => return Ok(()),
+                    (None, true) => {
+                        return Err("the cluster is encrypted: set --encryption-key-file or --encryption-key-command"
+                            .to_owned());
+                    }
+                    (Some(_), false) => {
+                        return Err("an encryption key was given, but the cluster is not encrypted".to_owned());
+                    }
+                    (Some(own), true) => {
+                        if own.iter().any(|own| nodes.values().any(|node| node.master == own.to_string())) {
+                            return Ok(());
+                        }
+                        // A new cluster has no record until its nodes have published theirs.
+                        if let Some(first) = nodes.values().next() {
+                            return Err(format!("wrong encryption key: the cluster needs the key {}", first.master));
+                        }
+                    }
+                },
+                Err(refusal) if refusal.kind == RefusalKind::Unavailable => {}
                 Err(refusal) => return Err(refusal.to_string()),
             }
-        };
-        let Some(first) = nodes.values().next() else { return Ok(()) };
-        let masters = self.masters()?;
-        let masters =
-            masters.ok_or("the cluster is encrypted: set --encryption-key-file or --encryption-key-command")?;
-        match masters.fingerprints().iter().any(|own| nodes.values().any(|node| node.master == own.to_string())) {
-            true => Ok(()),
-            false => Err(format!("wrong encryption key: the cluster needs the key {}", first.master)),
+            tokio::time::sleep(ASK_LOG_EVERY).await;
         }
     }
 }
@@ -204,6 +217,16 @@ mod tests {
         assert_eq!(error("echo secret; exit 3", COMMAND_TIMEOUT), "the key command has failed with exit status: 3");
         assert!(error("exec cat /dev/zero", COMMAND_TIMEOUT).contains("exceeds"));
         assert!(error("exec sleep 600", Duration::from_millis(10)).contains("has not ended"));
+    }
+
+    #[test]
+    fn a_key_file_is_bounded() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key").display().to_string();
+        for (bytes, is_read) in [(MAX_TEXT_BYTES, true), (MAX_TEXT_BYTES + 1, false)] {
+            std::fs::write(&path, "#".repeat(bytes as usize)).unwrap();
+            assert_eq!(read_file(&path).is_ok(), is_read);
+        }
         assert!(read_file("/dev/zero").unwrap_err().contains("exceeds"));
     }
 }

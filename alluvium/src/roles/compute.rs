@@ -265,7 +265,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         checked = async {
             remote.wait_for_log(&log).await;
             crate::frontend::timeline::join(&*log).await;
-            arguments.s3.encryption.check_against_log(&*log).await
+            arguments.s3.encryption.check_against_log(&log).await
         } => checked?,
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }

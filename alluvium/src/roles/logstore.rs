@@ -9,18 +9,21 @@ use std::time::Duration;
 use alluvium_cluster::{log_keys, log_zones};
 use alluvium_control::status::{ClusterStatus, StatusSource};
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
-use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
+use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use alluvium_logstore::stream::Credentials;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 use alluvium_transport::listener::{Incoming, serve_calls};
+use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use clap::Args;
+use tokio::time::timeout;
 
 use crate::admin;
 use crate::admin::readiness;
 use crate::options::archive::ArchiveArguments;
+use crate::options::encryption::{EncryptionArguments, has_log};
 use crate::options::log::{ClusterOptions, parse_peers};
 use crate::options::{archive, size};
 use crate::process::directory::DataDirectory;
@@ -76,6 +79,10 @@ pub struct LogstoreArguments {
 
 /// A quarter of a segment takes the longest append that computes make.
 const LEAST_SEGMENT_BYTES: u64 = 32 << 20;
+/// Limit for the first answer of another node, at the start of a new one.
+const PEERS_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// Limit for the check of the key, once a node has said that there is a leader.
+const LEADER_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: LogstoreArguments) -> Result<(), String> {
@@ -118,10 +125,15 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         Some(listen) => listen,
         None => resolve(&own)?,
     };
-    let (listener, _) = shell::bind(listen, "--listen").await?;
-    let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&data_dir)?;
     let log_directory = directory.sub("log")?;
+    // Before the port is open: new nodes would wait for each other's answers.
+    if !has_log(&log_directory) {
+        let others = peers.values().filter(|address| **address != own).cloned().collect();
+        check_key_against_peers(&encryption, &token, others).await?;
+    }
+    let (listener, _) = shell::bind(listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     if let Some(archive) = &archive {
         archive.check_key_of_new_log(&log_directory).await?;
     }
@@ -147,7 +159,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
     let admin_port = admin::Port::of_tier(admin_listener, &token);
-    let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
+    let credentials = Credentials { cluster: cluster.cluster_id, token, node_id, is_encrypted: ring.is_some() };
     let config = MemberConfig {
         store,
         credentials: credentials.clone(),
@@ -191,6 +203,24 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     };
     tokio::task::block_in_place(|| member.shutdown());
     ended
+}
+
+/// Refuses a new node whose key does not fit a cluster that runs, while its directory is still empty. If none answers now, the
+/// handshake between the nodes keeps this one out later.
+async fn check_key_against_peers(
+    encryption: &EncryptionArguments,
+    token: &Secret,
+    others: Vec<String>,
+) -> Result<(), String> {
+    let observer = &Operator::new(String::new(), token.clone(), others.clone());
+    let ask = |address| async move { timeout(PEERS_ANSWER_WITHIN, observer.knows_leader(address)).await };
+    let answers = futures::future::join_all(others.iter().map(String::as_str).map(ask)).await;
+    if !answers.iter().any(|answer| matches!(answer, Ok(Ok(true)))) {
+        return Ok(());
+    }
+    let log = RemoteLog::open(RemoteConfig { secret: token.clone(), ..RemoteConfig::new(others) });
+    let log = log.map_err(|error| format!("--peers: {error}"))?;
+    timeout(LEADER_ANSWERS_WITHIN, encryption.check_against_log(&log)).await.unwrap_or(Ok(()))
 }
 
 /// The clock that page servers and backups compare with theirs. It guards the history if they restart during a jump of all clocks.

@@ -24,6 +24,8 @@ const ROTATION: &str = "volatile/log-keys/rotation";
 const NODES: &str = "volatile/log-keys/nodes/";
 /// Interval at which a log node looks for a rotation.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The same until it has a record: the computes of a new cluster wait for one.
+const FIRST_LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The same after a rotation has failed: each attempt may run the operator's command.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -88,7 +90,8 @@ impl Follower {
                 let _ = self.round(&mut record, &members).await;
             }
             let has_problem = record.as_ref().is_some_and(|record: &LogKeys| record.problem.is_some());
-            tokio::time::sleep(if has_problem { RETRY_AFTER } else { LOOK_EVERY }).await;
+            let pause = if record.is_none() { FIRST_LOOK_EVERY } else { LOOK_EVERY };
+            tokio::time::sleep(if has_problem { RETRY_AFTER } else { pause }).await;
         }
     }
 

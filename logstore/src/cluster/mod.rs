@@ -86,6 +86,9 @@ impl LogMember {
         if config.credentials.node_id != node {
             return invalid("the node ID in the credentials must match node_id".to_owned());
         }
+        if config.credentials.is_encrypted != config.store.keys.is_some() {
+            return invalid("the credentials must say whether the log has keys".to_owned());
+        }
         let Some(address) = config.peers.get(&node).cloned() else {
             return invalid(format!("node {node} is not among the peers"));
         };

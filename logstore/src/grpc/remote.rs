@@ -128,6 +128,19 @@ impl RemoteLog {
         Ok(RemoteLog { shared: Arc::new(shared) })
     }
 
+    /// Whether the node that answers encrypts its log. After any other call has succeeded, that is the cluster's leader.
+    pub async fn is_encrypted(&self) -> Result<bool, LogError> {
+        self.call(Repeat::Always, |mut client, seen| async move {
+            match client.encryption(wire::EncryptionRequest {}).await {
+                Ok(answer) => Ok((answer.into_inner().is_encrypted, None, seen)),
+                // A release that lacks this call cannot encrypt.
+                Err(status) if status.code() == Code::Unimplemented => Ok((false, None, seen)),
+                Err(status) => Err(status),
+            }
+        })
+        .await
+    }
+
     /// Waits until a witness has accepted the log that gave the answers so far: see [`RemoteConfig::witness_key`].
     async fn wait_for_witness(&self) -> Result<(), LogError> {
         let seen = &self.shared.endpoints.seen;

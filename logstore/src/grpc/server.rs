@@ -27,6 +27,7 @@ pub struct LogServer {
     filtering: Option<Arc<dyn Filtering>>,
     clock: Option<fn() -> u64>,
     attachments: Attachments,
+    is_encrypted: bool,
 }
 
 impl LogServer {
@@ -37,7 +38,8 @@ impl LogServer {
         filtering: Option<Arc<dyn Filtering>>,
         clock: Option<fn() -> u64>,
     ) -> Versioned<LogServiceServer<LogServer>> {
-        let server = LogServer { log: store.local_client(), filtering, clock, attachments: Attachments::default() };
+        let (log, is_encrypted) = (store.local_client(), store.is_encrypted());
+        let server = LogServer { log, filtering, clock, attachments: Attachments::default(), is_encrypted };
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
@@ -184,6 +186,10 @@ impl LogService for LogServer {
 
     async fn clock(&self, _: Request<wire::ClockRequest>) -> Answered<wire::ClockResponse> {
         Ok(Response::new(wire::ClockResponse { time_us: self.clock.map_or(0, |now_us| now_us()), failure: None }))
+    }
+
+    async fn encryption(&self, _: Request<wire::EncryptionRequest>) -> Answered<wire::EncryptionResponse> {
+        Ok(Response::new(wire::EncryptionResponse { is_encrypted: self.is_encrypted }))
     }
 
     async fn stream_lengths(

@@ -48,6 +48,8 @@ pub struct Credentials {
     pub token: Secret,
     /// This node's number; zero for an operator.
     pub node_id: u64,
+    /// This node encrypts its log. Nodes that differ in this refuse each other, so entries never reach a disk in plain text.
+    pub is_encrypted: bool,
 }
 
 impl Credentials {
@@ -58,6 +60,7 @@ impl Credentials {
             node_id: self.node_id,
             version: PEER_VERSIONS.newest,
             lowest_version: PEER_VERSIONS.lowest,
+            is_encrypted: self.is_encrypted,
         }
     }
 
@@ -74,6 +77,10 @@ impl Credentials {
             node => format!("log node {node}"),
         };
         let own = format!("log node {}", self.node_id);
+        if shown.node_id != 0 && shown.is_encrypted != self.is_encrypted {
+            let (with, without) = if self.is_encrypted { (own, other) } else { (other, own) };
+            return Err(format!("{with} has an encryption key and {without} has none; all nodes need one, or none"));
+        }
         let parties = Parties { own: &own, other: &other, protocol: PEER_PROTOCOL };
         PEER_VERSIONS.check(Versions::told(shown.version, shown.lowest_version), parties)
     }

@@ -23,7 +23,7 @@ use crate::grpc::{RemoteConfig, RemoteLog};
 use crate::{LogStore, LogStoreConfig};
 
 fn credentials(cluster: &str, token: &str) -> Credentials {
-    Credentials { cluster: cluster.to_owned(), token: Secret::new(token), node_id: 2 }
+    Credentials { cluster: cluster.to_owned(), token: Secret::new(token), node_id: 2, is_encrypted: false }
 }
 
 /// A node that takes peers of cluster "c" with token "t", and where it listens. Nothing goes to gRPC.
@@ -325,4 +325,20 @@ async fn connections_beyond_the_limit_are_closed_until_others_end() {
     welcomed.pop();
     let again = async { while writer().await.is_none() {} };
     tokio::time::timeout(Duration::from_secs(30), again).await.expect("a place is free again");
+}
+
+#[test]
+fn nodes_with_and_without_a_key_refuse_each_other() {
+    let plain = credentials("c", "t");
+    let encrypted = Credentials { node_id: 1, is_encrypted: true, ..plain.clone() };
+    for (own, other) in [(&plain, &encrypted), (&encrypted, &plain)] {
+        let refusal = own.check(&other.introduction()).expect_err("they differ");
+        assert!(refusal.starts_with("log node 1 has an encryption key and log node 2 has none"), "{refusal}");
+        assert_eq!(own.check(&own.introduction()), Ok(()));
+    }
+    assert_eq!(
+        encrypted.check(&Credentials { node_id: 0, ..plain }.introduction()),
+        Ok(()),
+        "an operator stores nothing"
+    );
 }
