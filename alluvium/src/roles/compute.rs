@@ -10,6 +10,7 @@ use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_cluster::{InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
+use alluvium_logstore::liveness::attachments::MAX_ADDRESS_BYTES;
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
@@ -157,6 +158,11 @@ pub fn run(arguments: ComputeArguments) -> Result<(), String> {
     shell::check_memory(arguments.memory, MIN_COMPUTE_BYTES)?;
     crate::process::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
+    // The log refuses a longer address, and would then never announce this primary's end.
+    let longest_bytes = MAX_ADDRESS_BYTES - ":65535".len();
+    if arguments.advertise_host.as_ref().is_some_and(|host| host.len() > longest_bytes) {
+        return Err(format!("--advertise-host must have at most {longest_bytes} bytes"));
+    }
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     shell::run(arguments.front.blocking_threads(), serve(arguments))
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// Branches with a lost primary that a node remembers. Beyond them the oldest loss is forgotten.
 const MAX_LOST: usize = 256;
 /// Longest address of a primary.
-pub(crate) const MAX_ADDRESS_BYTES: usize = 512;
+pub const MAX_ADDRESS_BYTES: usize = 512;
 
 /// The holder of a branch's epoch, by its own account.
 #[derive(Clone, Debug, PartialEq, Eq)]
