@@ -150,7 +150,7 @@ impl EncryptionArguments {
         let own = self.masters()?.map(|masters| masters.fingerprints());
         loop {
             match async { Ok::<_, Refusal>((log_keys::load(log).await?, log.is_encrypted().await?)) }.await {
-                Ok((nodes, is_encrypted)) => match (&own, is_encrypted) {
+                Ok((nodes, is_encrypted)) => match (&own, is_encrypted || !nodes.is_empty()) {
                     (None, false) => return Ok(()),
                     (None, true) => {
                         return Err("the cluster is encrypted: set --encryption-key-file or --encryption-key-command"

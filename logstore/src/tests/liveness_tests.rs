@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_proto::logstore::log_service_client::LogServiceClient;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -10,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{connect, serve};
 use crate::client::{LogClient, StatusCaller};
-use crate::liveness::attachments::Primary;
+use crate::liveness::attachments::{MAX_ADDRESS_BYTES, Primary};
 use crate::{LogStore, LogStoreConfig};
 
 const BRANCH: BranchId = BranchId(3);
@@ -77,4 +79,17 @@ async fn calls_and_appends_leave_a_silent_node_for_the_leader() {
         }
     };
     timeout(PATIENCE, found).await.expect("the leader is found");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_address_of_a_primary_is_bounded() {
+    let directory = tempfile::tempdir().expect("tempdir");
+    let store = LogStore::open(LogStoreConfig::new(directory.path())).expect("open");
+    let (address, _server) = serve(&store, None).await;
+    let mut client = LogServiceClient::connect(format!("http://{address}")).await.expect("it listens");
+    for (bytes, refusal) in [(MAX_ADDRESS_BYTES, None), (MAX_ADDRESS_BYTES + 1, Some(tonic::Code::InvalidArgument))] {
+        let primary = Some(wire::Primary { address: "a".repeat(bytes), ..Default::default() });
+        let answer = client.attach(wire::AttachRequest { branch: BRANCH.0, primary }).await;
+        assert_eq!(answer.err().map(|status| status.code()), refusal);
+    }
 }
