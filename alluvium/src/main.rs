@@ -90,7 +90,8 @@ fn main() -> ExitCode {
     let matches = command().get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_server = !matches!(arguments.command, Command::Ctl(_) | Command::Completions { .. });
-    let result = server_log::install(is_server).and_then(|()| match arguments.command {
+    let check = |()| matches.subcommand().map_or(Ok(()), |(_, matches)| options::exports::check_apart(matches));
+    let result = server_log::install(is_server).and_then(check).and_then(|()| match arguments.command {
         Command::Dev(arguments) => roles::dev::run(*arguments),
         Command::Pageserver(arguments) => roles::pageserver::run(arguments),
         Command::Logstore(arguments) => roles::logstore::run(arguments),

@@ -72,7 +72,7 @@ async fn parquet_files_hold_what_the_query_gives() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_writes_files_and_objects_for_roles_that_may() {
     let (directory, files) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-    let program = Program::start(directory.path());
+    let program = Program::start_with(directory.path(), &["--export-dir", files.path().to_str().expect("text")]);
     let client = program.connect().await;
     client.batch_execute("CREATE TABLE t AS SELECT 1 AS id; CREATE ROLE clerk").await.expect("a table");
     let (file, exports) = (files.path().join("t.parquet"), directory.path().join("objects/exports"));
@@ -87,8 +87,7 @@ async fn copy_writes_files_and_objects_for_roles_that_may() {
         ("COPY t TO 'store://../branches/x'", "42602"),
         ("COPY t TO 'store://'", "42602"),
         ("COPY t TO 's3://bucket/t'", "0A000"),
-        ("COPY t TO '/no/such/directory'", "58P01"),
-        ("COPY t TO '/dev/full'", "53100"),
+        ("COPY t TO '/no/such/directory'", "42501"),
         ("COPY (SELECT 1 / (id - 1) FROM t) TO 'store://one.csv'", "22012"),
         ("SET ROLE clerk; COPY (SELECT 1) TO 'store://one.csv'", "42501"),
     ] {

@@ -37,6 +37,7 @@ use self::slots::{SlotArguments, SlotTask};
 use crate::admin::observed;
 use crate::options::access::AccessArguments;
 use crate::options::autovacuum::AutovacuumArguments;
+use crate::options::exports::ExportArguments;
 use crate::options::size;
 use crate::process::shell;
 
@@ -53,6 +54,9 @@ pub struct FrontArguments {
 
     #[command(flatten)]
     pub access: AccessArguments,
+
+    #[command(flatten)]
+    exports: ExportArguments,
 
     /// Reject connections without TLS.
     #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
@@ -208,6 +212,7 @@ impl Front {
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
             .with_slots(slots.map_err(|error| format!("cannot open the replication slots: {error}"))?)
             .with_stores(Arc::new(stores::ClusterStores::new(&columns.clients)))
+            .with_export_directory(arguments.exports.directory()?)
             .with_access_file(access.rules.clone().map(|rules| rules as Arc<dyn AccessFile>))
             .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(&columns.branch_name)))
             .with_auto_analyze(arguments.autovacuum.settings()?)

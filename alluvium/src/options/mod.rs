@@ -7,6 +7,7 @@ pub mod backpressure;
 pub mod backup;
 pub mod certificates;
 pub mod encryption;
+pub mod exports;
 pub mod headings;
 pub mod log;
 pub mod reload;

@@ -38,6 +38,7 @@ const _: fn(&Server) = check_fields!(
     exported_snapshots,
     copies,
     stores,
+    export_directory,
     access_file,
     audit_log,
     jobs,

@@ -149,6 +149,7 @@ pub struct Server {
     history: Option<Arc<dyn History>>,
     slots: Option<Arc<alluvium_decoding::slots::Slots>>,
     stores: Option<Arc<dyn NamedStores>>,
+    export_directory: Option<PathBuf>,
     access_file: Option<Arc<dyn AccessFile>>,
     audit_log: Option<Arc<dyn AuditLog>>,
     /// Settings of every session, below those of ALTER SYSTEM, of its database and of its role.
@@ -185,6 +186,7 @@ impl Server {
             history: None,
             slots: None,
             stores: None,
+            export_directory: None,
             access_file: None,
             audit_log: None,
             defaults: Vec::new(),

@@ -2,6 +2,7 @@
 
 mod audit;
 mod certificates;
+mod files;
 mod rules;
 
 use std::net::SocketAddr;

@@ -1,7 +1,12 @@
 //! COPY TO a file on the server, or to the object store.
+//!
+//! This is the only place where SQL names a file of the server. No role may choose one outside the export directory: the process can
+//! also write its audit log, its keys and its access rules.
 
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::WRITE_SERVER_FILES_OID;
@@ -9,7 +14,7 @@ use alluvium_executor::engine::ExportFile;
 
 use super::stores::StoreUrl;
 use super::to::CopyTo;
-use crate::Session;
+use crate::{Server, Session};
 
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -38,6 +43,13 @@ impl Export {
     }
 }
 
+impl Server {
+    /// The same with the directory, an absolute path, in which COPY TO may write files. Without one it writes none.
+    pub fn with_export_directory(self, export_directory: Option<PathBuf>) -> Self {
+        Self { export_directory, ..self }
+    }
+}
+
 impl Session {
     /// 42501 unless the role may write on the server.
     pub(crate) fn require_export_privilege(&self) -> Result<()> {
@@ -62,11 +74,26 @@ impl Session {
             };
             return Err(error.with_hint("Give an absolute path, or store://name for the server's object store."));
         }
-        let file = File::create(name);
+        let path = permitted(self.context.server.export_directory.as_deref(), name)?;
+        // A link could lead out of the directory.
+        let file = OpenOptions::new().write(true).create(true).truncate(true).custom_flags(libc::O_NOFOLLOW).open(path);
         Ok(Box::new(ServerFile(
             file.map_err(|error| failed(&format!("could not open file \"{name}\" for writing"), &error))?,
         )))
     }
+}
+
+/// The path of a file directly in `directory`, or of the null device. 42501 for any other name, whether it exists or not.
+fn permitted(directory: Option<&Path>, name: &str) -> Result<PathBuf> {
+    let path = Path::new(name);
+    let hint = match (directory, path.file_name()) {
+        _ if name == "/dev/null" => return Ok(path.to_owned()),
+        (Some(directory), Some(file)) if path.parent() == Some(directory) => return Ok(directory.join(file)),
+        (Some(directory), _) => format!("Name a file directly in {}.", directory.display()),
+        (None, _) => "Start the server with --export-dir, or use store://name or psql's \\copy.".to_owned(),
+    };
+    let message = format!("permission denied to write file \"{name}\": it is not in the export directory");
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(hint))
 }
 
 /// A file on the server.
@@ -89,7 +116,19 @@ fn failed(what: &str, error: &std::io::Error) -> SqlError {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => SqlState::INSUFFICIENT_PRIVILEGE,
         ErrorKind::IsADirectory | ErrorKind::NotADirectory => SqlState::WRONG_OBJECT_TYPE,
         ErrorKind::StorageFull => SqlState::DISK_FULL,
+        _ if error.raw_os_error() == Some(libc::ELOOP) => SqlState::INSUFFICIENT_PRIVILEGE,
         _ => SqlState::IO_ERROR,
     };
     SqlError::new(state, format!("{what}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_reported() {
+        let mut file = ServerFile(OpenOptions::new().write(true).open("/dev/full").unwrap());
+        assert_eq!(file.write(b"row").unwrap_err().code(), "53100");
+    }
 }

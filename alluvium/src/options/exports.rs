@@ -1,0 +1,53 @@
+//! The directory of `COPY … TO`. SQL can replace any file in it, so it must be apart from everything else that the options name.
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgMatches, Args};
+
+/// The option.
+#[derive(Args)]
+pub struct ExportArguments {
+    /// Directory in which COPY TO may write files; without it, SQL writes no file on this machine. It must be apart from all other
+    /// files and directories of the process.
+    #[arg(long, env = "ALLUVIUM_EXPORT_DIR")]
+    export_dir: Option<PathBuf>,
+}
+
+const OWN_ID: &str = "export_dir";
+
+impl ExportArguments {
+    /// The directory as an absolute path.
+    pub fn directory(&self) -> Result<Option<PathBuf>, String> {
+        self.export_dir.as_ref().map(std::path::absolute).transpose().map_err(|error| format!("--export-dir: {error}"))
+    }
+}
+
+/// The place of a path without links. Its last parts need not exist.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    path.ancestors().find_map(|known| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?)))
+}
+
+/// The local paths among the values of an option. An option of another type has none.
+fn paths(matches: &ArgMatches, id: &str) -> Vec<PathBuf> {
+    let paths = matches.try_get_many::<PathBuf>(id).into_iter().flatten().flatten().cloned();
+    let texts = matches.try_get_many::<String>(id).into_iter().flatten().flatten().filter(|text| !text.is_empty());
+    let named =
+        texts.filter_map(|text| if id.ends_with("_file") { Some(&**text) } else { text.strip_prefix("file://") });
+    paths.chain(named.map(PathBuf::from)).collect()
+}
+
+/// Refuses an export directory that holds the program or a path of another option, or lies within one. `matches` are those of
+/// any subcommand, so that an option which is added later is covered too.
+pub fn check_apart(matches: &ArgMatches) -> Result<(), String> {
+    let Some(given) = paths(matches, OWN_ID).pop() else { return Ok(()) };
+    let exports = given.canonicalize().ok().filter(|path| path.is_dir());
+    let exports = exports.ok_or_else(|| format!("--export-dir: {} is not a directory", given.display()))?;
+    let ids = matches.ids().map(clap::Id::as_str).filter(|id| *id != OWN_ID);
+    let others = ids.flat_map(|id| paths(matches, id)).chain(std::env::current_exe());
+    match others.filter_map(|path| resolved(&path)).find(|path| path.starts_with(&exports) || exports.starts_with(path))
+    {
+        Some(path) => Err(format!("--export-dir must be apart from {}, which SQL could overwrite", path.display())),
+        None => Ok(()),
+    }
+}
