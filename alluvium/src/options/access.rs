@@ -31,8 +31,8 @@ pub struct AccessArguments {
     #[arg(long, env = "ALLUVIUM_TLS_CLIENT_CRL", requires = "tls_client_authority")]
     tls_client_crl: Option<PathBuf>,
 
-    /// Wrong passwords a minute that one client address may give for one role; ten times as many for all roles together. 0
-    /// disables the limit.
+    /// Wrong passwords a minute that one client address may give for one role; ten times as many for all roles together.
+    /// Beyond that its logins are slowed down. 0 disables the limit.
     #[arg(long, env = "ALLUVIUM_MAX_FAILED_LOGINS", default_value_t = 10)]
     max_failed_logins: u32,
 

@@ -108,18 +108,22 @@ async fn rules_and_the_limit_go_by_the_address_that_a_trusted_proxy_names() {
         ("203.0.113.9", "app", "right", "28000"),
         ("192.0.2.7", "app", "wrong", ""),
         ("192.0.2.7", "postgres", "wrong", "28P01"),
-        // Beyond the limit the answer depends neither on the password nor on the role's existence.
+        // Beyond the limit attempts are slowed down, whether the role exists or not.
         ("198.51.100.1", "app", "wrong", "28P01"),
-        ("198.51.100.1", "app", "right", "28000"),
+        ("198.51.100.1", "app", "right", ""),
         ("198.51.100.1", "nobody", "wrong", "28P01"),
-        ("198.51.100.1", "nobody", "wrong", "28000"),
+        ("198.51.100.1", "nobody", "wrong", "28P01"),
         ("198.51.100.2", "app", "right", ""),
     ] {
         assert_eq!(proxied(address, client, user, password).await, expected, "{client} {user} {password}");
     }
     assert_eq!(program.metric("alluvium_logins_limited_total"), 2.0);
-    let guesses = futures::future::join_all((0..8).map(|_| proxied(address, "198.51.100.3", "app", "wrong"))).await;
-    assert_eq!(guesses.iter().filter(|state| *state == "28P01").count(), 1, "{guesses:?}");
+    // One guess is free, and pauses of at least 100 ms lie between the others.
+    let begun = std::time::Instant::now();
+    let guesses = futures::future::join_all((0..8).map(|_| proxied(address, "198.51.100.3", "app", "wrong")));
+    let (guesses, right) = tokio::join!(guesses, proxied(address, "198.51.100.3", "app", "right"));
+    assert!(guesses.iter().all(|state| state == "28P01") && right.is_empty(), "{guesses:?} {right}");
+    assert!(begun.elapsed().as_millis() >= 600);
     program.stop();
 
     // An untrusted proxy passes on neither the address that it names, nor the trust in its own.

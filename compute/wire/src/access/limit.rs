@@ -1,17 +1,24 @@
 //! The limit on failed logins: a token bucket for each address and role, and a larger one for each address.
 //!
-//! No bucket belongs to a role alone, so failures at one address cannot lock a role out at another. Buckets are made for any name,
+//! Beyond either, attempts are slowed down and not refused, since an attacker may share the address of other clients. Their verdicts
+//! are given one at a time in the order of arrival, with a pause after each wrong password. Right passwords wait in the same queue:
+//! if they did not, silence would tell a guesser as much as the verdict.
+//!
+//! No bucket belongs to a role alone, so failures at one address do not affect another. Buckets are made for any name,
 //! so they do not show which roles exist. A bucket is stored as the time at which it is full again (the generic cell rate algorithm).
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_base::error::SqlError;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
+
+use crate::OPENING_CONNECTIONS;
+use crate::limits::AUTHENTICATION_TIMEOUT;
 
 /// The time in which an empty bucket fills.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -19,6 +26,19 @@ const WINDOW: Duration = Duration::from_secs(60);
 const ROLES_OF_ADDRESS: u32 = 10;
 /// About 5 MiB. Beyond it the fullest bucket is forgotten. One address has too few failures to cause that.
 pub(super) const MAX_BUCKETS: usize = 65_536;
+/// The pause after a wrong password, divided by the length of the queue. So a right one waits about this long behind a few guessers.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// The least pause, which bounds the guesses of an address however many connections it has.
+pub(super) const LEAST_PAUSE: Duration = Duration::from_millis(100);
+
+// The longest queue ends before its last client runs out of time.
+const _: () = assert!(
+    LEAST_PAUSE.as_millis() * (OPENING_CONNECTIONS as u128) + 5 * PAUSE.as_millis()
+        < AUTHENTICATION_TIMEOUT.as_millis()
+);
+
+/// A fair mutex that the waiting attempts of one address share.
+type Queue = tokio::sync::Mutex<()>;
 
 /// The failed logins of a process.
 pub struct LoginLimit {
@@ -26,6 +46,8 @@ pub struct LoginLimit {
     /// Keyed, so that a client cannot choose a name that shares another's bucket.
     hasher: RandomState,
     buckets: Mutex<Buckets>,
+    /// At most one for each connection that is being opened.
+    queues: Mutex<HashMap<IpAddr, Weak<Queue>>>,
 }
 
 #[derive(Default)]
@@ -53,35 +75,63 @@ impl Buckets {
 }
 
 impl LoginLimit {
-    /// Allows an address so many wrong passwords for one role at once, and as many again in each minute.
+    /// Allows an address so many wrong passwords for one role at once, and as many again in each minute, without a delay.
     pub fn new(failures_per_minute: NonZeroU32) -> LoginLimit {
-        LoginLimit { failures_per_minute, hasher: RandomState::new(), buckets: Mutex::default() }
+        LoginLimit {
+            failures_per_minute,
+            hasher: RandomState::new(),
+            buckets: Mutex::default(),
+            queues: Mutex::default(),
+        }
     }
 
-    /// 28000 beyond the limit. Otherwise counts the attempt, if it `has_failed`. An IPv6 client counts by its /64 network.
-    pub(super) fn admit(&self, address: IpAddr, user: &str, has_failed: bool, now: Instant) -> Result<(), SqlError> {
+    /// Counts an attempt, and waits until its verdict may be told. An IPv6 client counts by its /64 network.
+    pub(super) async fn wait_for_turn(&self, address: IpAddr, user: &str, has_failed: bool) {
         let network = match address {
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits((address.to_bits() >> 64) << 64)),
             address => address,
         };
+        if self.is_within(network, user, has_failed, Instant::now()) {
+            return;
+        }
+        metrics::counter!("alluvium_logins_limited_total").increment(1);
+        let queue = self.queue(network);
+        let _turn = queue.lock().await;
+        // The end of the pause is kept with the buckets, so that it outlasts the connection that has caused it.
+        let key = self.hasher.hash_one(network);
+        let paused_until = self.buckets.lock().full_at.get(&key).copied();
+        if let Some(end) = paused_until {
+            sleep_until(end).await;
+        }
+        if has_failed {
+            let pause = (PAUSE / Arc::strong_count(&queue) as u32).max(LEAST_PAUSE);
+            self.buckets.lock().set(key, Instant::now() + pause);
+        }
+    }
+
+    fn queue(&self, network: IpAddr) -> Arc<Queue> {
+        let mut queues = self.queues.lock();
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = queues.get(&network).and_then(Weak::upgrade).unwrap_or_default();
+        queues.insert(network, Arc::downgrade(&queue));
+        queue
+    }
+
+    /// Whether both buckets have room for a failure. If so, counts the attempt if it `has_failed`.
+    pub(super) fn is_within(&self, network: IpAddr, user: &str, has_failed: bool, now: Instant) -> bool {
         let step = WINDOW / self.failures_per_minute.get();
         let mut buckets = self.buckets.lock();
         let after_failure = [(Some(user), step), (None, step / ROLES_OF_ADDRESS)].map(|(user, step)| {
             let key = self.hasher.hash_one((network, user));
             (key, buckets.full_at.get(&key).map_or(now, |full_at| now.max(*full_at)) + step)
         });
-        let wait = after_failure[0].1.max(after_failure[1].1).saturating_duration_since(now + WINDOW);
-        if has_failed && wait.is_zero() {
+        let is_within = after_failure.iter().all(|(_, full_at)| *full_at <= now + WINDOW);
+        if has_failed && is_within {
             after_failure.into_iter().for_each(|(key, full_at)| buckets.set(key, full_at));
         }
         buckets.prune(now);
         metrics::gauge!("alluvium_login_limit_buckets").set(buckets.full_at.len() as f64);
-        if wait.is_zero() {
-            return Ok(());
-        }
-        metrics::counter!("alluvium_logins_limited_total").increment(1);
-        let hint = format!("Try again in {} s.", wait.as_secs() + 1);
-        Err(super::refusal(format!("too many failed logins from host \"{address}\"")).with_hint(hint))
+        is_within
     }
 
     #[cfg(test)]

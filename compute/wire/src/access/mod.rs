@@ -1,7 +1,7 @@
 //! Admission of clients: the access rules, the methods of authentication, and the limit on failed logins.
 //!
 //! ```text
-//! start-up packet → first matching rule → client certificate → limit → password exchange → limit and verdict
+//! start-up packet → first matching rule → client certificate → password exchange → limit → verdict
 //! ```
 
 pub(crate) mod certificate;
@@ -104,17 +104,13 @@ impl Front {
                 false => Ok(()),
             };
         }
-        let admit = |has_failed| match &self.config.login_limit {
-            Some(limit) => limit.admit(demand.address, user, has_failed, tokio::time::Instant::now()),
-            None => Ok(()),
-        };
-        admit(false)?;
         let stored = self.server.verifier(user)?;
         let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
         let confirmation = challenge.run(demand.method, stream, input).await?;
         let confirmation = confirmation.filter(|_| !demand.has_foreign_certificate);
-        // Again, since many exchanges may have begun within the limit. Beyond it, right and wrong passwords get the same answer.
-        admit(confirmation.is_none())?;
+        if let Some(limit) = &self.config.login_limit {
+            limit.wait_for_turn(demand.address, user, confirmation.is_none()).await;
+        }
         let message = format!("password authentication failed for user \"{user}\"");
         let confirmation = confirmation.ok_or_else(|| SqlError::new(SqlState::INVALID_PASSWORD, message))?;
         Ok(passwords::send(stream, &confirmation).await?)

@@ -17,7 +17,7 @@ use crate::tls::Stream;
 use crate::{backend, limits};
 
 /// The most rounds of a verifier that the method `password` computes. A role can store any count, and hashing is not interrupted.
-const MAX_ITERATIONS: u32 = 1_000_000;
+pub(super) const MAX_ITERATIONS: u32 = 1_000_000;
 
 /// A role's password, to be proved.
 pub(super) struct Challenge<'a> {

@@ -5,12 +5,13 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use alluvium_session::AccessFile;
+use futures::future::{join, join_all};
 use proptest::prelude::*;
 use tokio::time::Instant;
 
 use super::file::{MAX_FILE_BYTES, RulesFile};
-use super::limit::{LoginLimit, MAX_BUCKETS};
-use super::passwords::Challenge;
+use super::limit::{LEAST_PAUSE, LoginLimit, MAX_BUCKETS, PAUSE};
+use super::passwords::{Challenge, MAX_ITERATIONS};
 use super::rules::{Client, first_match, parse};
 
 #[test]
@@ -98,11 +99,11 @@ fn a_file_that_cannot_be_used_leaves_the_rules_in_force() {
 fn failures_limit_only_their_own_address() {
     let (limit, now) = (LoginLimit::new(NonZeroU32::new(3).unwrap()), Instant::now());
     let admits = |address: &str, user: &str, has_failed, seconds| {
-        limit.admit(address.parse().unwrap(), user, has_failed, now + Duration::from_secs(seconds)).is_ok()
+        limit.is_within(address.parse().unwrap(), user, has_failed, now + Duration::from_secs(seconds))
     };
     assert!((0..100).all(|_| admits("fd00::1", "app", false, 0)));
     assert_eq!((0..100).filter(|_| admits("fd00::1", "app", true, 0)).count(), 3);
-    assert!(!admits("fd00::1", "app", false, 0) && !admits("fd00::2", "app", false, 19));
+    assert!(!admits("fd00::1", "app", false, 0) && !admits("fd00::1", "app", false, 19));
     assert!(admits("fd00:0:0:1::1", "app", false, 19) && admits("fd00::1", "other", false, 19));
     assert!(admits("fd00::1", "app", true, 20) && !admits("fd00::1", "app", true, 20));
 
@@ -111,10 +112,39 @@ fn failures_limit_only_their_own_address() {
     assert_eq!(limit.buckets(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn guessers_delay_a_right_password_and_gain_nothing_by_silence() {
+    for guessers in [1, 5, crate::OPENING_CONNECTIONS as u32] {
+        let (limit, begun) = (&LoginLimit::new(NonZeroU32::MIN), Instant::now());
+        let verdict = |address: &'static str, user: &'static str, has_failed| async move {
+            limit.wait_for_turn(address.parse().unwrap(), user, has_failed).await;
+            begun.elapsed()
+        };
+        assert_eq!(verdict("fd00::1", "app", true).await, Duration::ZERO);
+        let guesses = join_all((0..guessers).map(|_| verdict("fd00::1", "app", true)));
+        let others = async {
+            // After all guesses have queued.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            join_all(
+                [("fd00::2", "app"), ("fd00::1", "other"), ("10.0.0.1", "app")]
+                    .map(|(address, user)| verdict(address, user, false)),
+            )
+            .await
+        };
+        let (mut times, others) = join(guesses, others).await;
+        assert!(others[1].max(others[2]) < LEAST_PAUSE, "{others:?}");
+        times.push(others[0]);
+        times.sort();
+        assert!(times.windows(2).all(|pair| pair[1] - pair[0] >= LEAST_PAUSE), "{times:?}");
+        assert_eq!(times.last(), Some(&others[0]));
+        assert!(others[0] < LEAST_PAUSE * guessers + PAUSE * 4, "{guessers}: {others:?}");
+    }
+}
+
 #[test]
 fn a_flood_of_addresses_takes_bounded_memory_and_frees_no_attacker() {
     let (limit, now) = (LoginLimit::new(NonZeroU32::new(3).unwrap()), Instant::now());
-    let fail = |number: u32| limit.admit(IpAddr::V4(Ipv4Addr::from_bits(number)), "app", true, now).is_ok();
+    let fail = |number: u32| limit.is_within(IpAddr::V4(Ipv4Addr::from_bits(number)), "app", true, now);
     assert!((0..3).all(|_| fail(0)));
     assert!((1..MAX_BUCKETS as u32 + 1000).all(fail));
     assert_eq!(limit.buckets(), MAX_BUCKETS);
@@ -136,6 +166,11 @@ fn a_plain_password_is_hashed_only_a_bounded_number_of_times() {
     let verifier = alluvium_base::scram::verifier("pencil", b"salt");
     assert!(fits(&verifier));
     assert!(!fits(&verifier.replace("$4096:", &format!("${}:", u32::MAX))));
+    // The right verifier, with one round too many, computed with OpenSSL.
+    assert_eq!(MAX_ITERATIONS, 1_000_000);
+    assert!(!fits(
+        "SCRAM-SHA-256$1000001:c2FsdA==$WqnT34xgyBSIIeC6S+svE648ZOlQZqDJQjkOBS19ZiU=:IJaASv89s3ZgacqRtx3WzS37fApKs59WOYN7hwcPKa8="
+    ));
 }
 
 proptest! {
