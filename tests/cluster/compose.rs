@@ -322,6 +322,28 @@ fn the_encryption_key_outlives_the_loss_of_the_other_secrets() {
 }
 
 #[test]
+fn an_imported_key_file_keeps_the_current_key() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(directory.path().join("own")).expect("it can be written");
+    for (keys, option, is_accepted) in [
+        (&[1][..], "", true),
+        (&[2], "", false),
+        (&[2, 1], "", true),
+        (&[1], "", false),
+        (&[2], "", true),
+        (&[3], "--replace-encryption-key", true),
+    ] {
+        let text = alluvium_storage::testing::master_key_text(keys);
+        std::fs::write(directory.path().join("own/encryption-key"), &text).expect("it can be written");
+        let mut ctl = Command::new(binary());
+        ctl.args(format!("ctl secrets all --distribute copies --import own {option}").split_whitespace());
+        let output = ctl.current_dir(&directory).output().expect("it starts");
+        let in_use = std::fs::read_to_string(directory.path().join("copies/encryption/encryption-key")).expect("a key");
+        assert_eq!([output.status.success(), in_use.trim() == text.trim()], [is_accepted; 2], "{keys:?}: {output:?}");
+    }
+}
+
+#[test]
 fn every_container_gets_only_its_own_secrets() {
     let file = yaml(&read("compose/compose.yaml"));
     for (name, found) in file["services"].as_mapping().expect("services") {

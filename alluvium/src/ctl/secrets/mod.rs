@@ -91,6 +91,9 @@ pub struct SecretsArguments {
     /// clients, cluster and store, s3-credentials-TIER for the tiers log, pages, compute and control, and encryption-key.
     #[arg(long, requires = "distribute")]
     import: Option<PathBuf>,
+    /// Accept an imported encryption-key that lacks the current key. A database that still needs that key can then not start.
+    #[arg(long, requires = "import")]
+    replace_encryption_key: bool,
     /// Print no passwords or tokens.
     #[arg(long)]
     quiet: bool,
@@ -218,7 +221,7 @@ impl Files {
     }
 
     /// Takes over the files of a directory. Nothing changes unless all of them are known and can be used.
-    fn import(&self, directory: &Path) -> Result<(), String> {
+    fn import(&self, directory: &Path, may_lose_key: bool) -> Result<(), String> {
         let failed = |error| format!("{}: {error}", directory.display());
         let mut given = BTreeMap::new();
         for entry in std::fs::read_dir(directory).map_err(failed)? {
@@ -235,6 +238,13 @@ impl Files {
             // It may be the only copy of a key that is still needed.
             if self.has(&name) {
                 let replaced = self.read(&name)?;
+                let is_kept = |current: &str| keys.lines().any(|line| line.trim().eq_ignore_ascii_case(current));
+                if !may_lose_key && !replaced.lines().map(str::trim).find(|line| is_key(line)).is_none_or(is_kept) {
+                    return Err(format!(
+                        "--import: {name} lacks the current key. For a rotation, put the new key first and keep the current one \
+                         below it; for another database, add --replace-encryption-key"
+                    ));
+                }
                 checked.push((format!("{name}-replaced-{}", fingerprint(&replaced)), replaced));
             }
             checked.push((name, keys));
@@ -319,7 +329,7 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
     }
     files.save_distributed_key()?;
     if let Some(directory) = &arguments.import {
-        files.import(directory)?;
+        files.import(directory, arguments.replace_encryption_key)?;
     }
     if files.distribute.is_some() {
         arguments.certificates.issue(files)?;
