@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
-use axum::serve::{Listener, ListenerExt};
+use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use super::connections::{BOUNDS, spawn};
 use crate::options::certificates::Certificate;
 
 const HEALTH_CHECKS: [&str; 5] = ["/healthz", "/readyz", "/primary", "/replica", "/read-only"];
@@ -52,7 +53,7 @@ impl Port {
     /// Serves `router` until the process ends.
     pub(super) fn serve(self, router: Router) {
         match self {
-            Port::Plain(listener) => spawn(listener, router),
+            Port::Plain(listener) => spawn(listener, router, BOUNDS),
             Port::Public(listener, certificate) => {
                 sort(listener, router, false, HANDSHAKE_WITHIN, move || certificate.borrow().acceptor())
             }
@@ -61,16 +62,6 @@ impl Port {
             }
         }
     }
-}
-
-fn spawn(listener: impl Listener<Addr = SocketAddr>, router: Router) {
-    // Axum gives handlers the peer's address only for a plain or a tapped listener.
-    let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
-    tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, router).await {
-            tracing::error!(%error, "the admin HTTP server has stopped");
-        }
-    });
 }
 
 /// Passes each connection to `router` or to its health checks alone, by its first byte.
@@ -88,7 +79,7 @@ fn sort(
     };
     let [limited, full] = [router.clone().layer(from_fn(only_health_checks)), router].map(|router| {
         let (sender, receiver) = mpsc::channel(1);
-        spawn(Sorted(receiver), router);
+        spawn(Sorted(receiver), router, BOUNDS);
         sender
     });
     tokio::spawn(async move {

@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod advisor;
+mod connections;
 pub mod console;
 pub mod flows;
 mod listener;
