@@ -1,19 +1,14 @@
-//! The connection of the SQL editor to a compute: a PROXY header that names the caller, then TLS if the compute offers it.
+//! The connection of the SQL editor to a compute: a PROXY header that names the caller, then TLS if the compute has a certificate.
 //!
-//! The compute's certificate is for the address of clients, not for its name within the cluster, and is not verified: this is
-//! libpq's `sslmode=prefer`.
+//! That certificate is for the address of clients, not for the compute's name within the cluster. It is therefore verified by its
+//! fingerprint, which the compute publishes in the log's metadata map.
 
 use std::io;
-use std::sync::Arc;
 
 use alluvium_control::console::{SqlStream, SqlTarget};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
@@ -26,53 +21,46 @@ pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<
     let (answer, name) = (socket.read_u8().await?, ServerName::from(socket.peer_addr()?.ip()));
     let (reading, writing) = socket.into_split();
     let limited = tokio::io::join(reading.take(max_read_bytes), writing);
-    match answer {
-        b'N' => Ok(Box::new(limited)),
-        b'S' => {
-            let provider = Arc::new(ring::default_provider());
-            let verifier = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
-            let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-            let config = config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier);
-            Ok(Box::new(TlsConnector::from(Arc::new(config.with_no_client_auth())).connect(name, limited).await?))
-        }
+    match (answer, &target.certificate) {
+        (b'N', None) => Ok(Box::new(limited)),
+        (b'S', Some(pinned)) => Ok(Box::new(alluvium_wire::pinned_connector(pinned).connect(name, limited).await?)),
+        (b'N', Some(_)) => Err(io::Error::other("it declines TLS, although the compute has a certificate")),
+        (b'S', None) => Err(io::Error::other("its certificate cannot be verified: the compute has published none")),
         _ => Err(io::Error::other("the compute node rejects this process: add it to the compute's --trusted-proxies")),
     }
 }
 
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
+#[cfg(test)]
+mod tests {
+    use alluvium_transport::tls::trial;
+    use alluvium_wire::Tls;
+    use tokio::net::TcpListener;
 
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
+    use super::*;
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+    #[tokio::test]
+    async fn only_the_published_certificate_is_accepted() {
+        let [own, foreign] = [(); 2].map(|()| {
+            let made = trial::make(vec!["localhost".to_owned()]).unwrap();
+            Tls::new(made.certificate.as_bytes(), made.key.as_bytes(), None).unwrap()
+        });
+        let (own, foreign) = (Some(&own), Some(&foreign));
+        for (published, shown, is_accepted) in
+            [(own, own, true), (None, None, true), (own, foreign, false), (own, None, false), (None, own, false)]
+        {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (client, branch) = (listener.local_addr().unwrap(), "main".to_owned());
+            let serve = async {
+                let mut socket = listener.accept().await.unwrap().0;
+                let mut opening = vec![0; alluvium_wire::proxy_header(client, "main", false).len() + SSL_REQUEST.len()];
+                socket.read_exact(&mut opening).await.unwrap();
+                socket.write_u8(if shown.is_some() { b'S' } else { b'N' }).await.unwrap();
+                Some(shown?.acceptor().accept(socket).await)
+            };
+            let (address, certificate) = (client.to_string(), published.map(|tls| tls.fingerprint().to_owned()));
+            let target =
+                SqlTarget { address, certificate, port_branch: branch.clone(), branch, client, is_local: false };
+            assert_eq!(tokio::join!(connect(&target, 1 << 20), serve).0.is_ok(), is_accepted);
+        }
     }
 }

@@ -4,9 +4,11 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use alluvium_cluster::Node;
 use alluvium_session::AccessFile;
 use alluvium_wire::{LoginLimit, RulesFile};
 use clap::Args;
+use tokio::sync::watch;
 
 use super::certificates::{Certificate, TlsArguments};
 use super::{reload, size};
@@ -58,6 +60,23 @@ pub struct Access {
     pub rules: Option<Arc<RulesFile>>,
     pub login_limit: Option<Arc<LoginLimit>>,
     pub audit: Option<Arc<AuditFiles>>,
+}
+
+impl Access {
+    /// Keeps the fingerprint of the certificate in a node's record, where the console's editor finds it.
+    pub fn publish_certificate(&self, record: &watch::Sender<Node>) {
+        let (Some(mut tls), record) = (self.tls.clone(), record.clone()) else { return };
+        let publish = move |tls: &mut Certificate| {
+            let fingerprint = tls.borrow_and_update().fingerprint().to_owned();
+            record.send_modify(|node| node.certificate = Some(fingerprint));
+        };
+        publish(&mut tls);
+        tokio::spawn(async move {
+            while tls.changed().await.is_ok() {
+                publish(&mut tls);
+            }
+        });
+    }
 }
 
 impl AccessArguments {

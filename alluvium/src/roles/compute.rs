@@ -218,6 +218,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         zone: arguments.tiers.zone.name().to_owned(),
         memory_bytes: arguments.memory,
         max_memory_bytes: arguments.tiers.max_memory_bytes(arguments.memory)?,
+        certificate: None,
     };
     let objects = match &arguments.store {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
@@ -250,6 +251,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let (takeover_after, drain_timeout) = (arguments.takeover_after, arguments.drain_timeout);
     let config = NodeConfig { compute, roles, takeover_after, drain_timeout, owns_process: true };
     let node = ComputeNode { host, clients, config, record: watch::Sender::new(record), served };
+    node.host.arguments.access.opened()?.publish_certificate(&node.record);
     let access = admin::tier_access(&remote.secret, admin_address);
     let admin_port = admin::Port::of_tier(admin_listener, &remote.secret);
     let api = admin::api(CLUSTER, (log.clone(), log.clone()), pages.clone(), access.clone());

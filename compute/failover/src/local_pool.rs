@@ -81,11 +81,10 @@ pub fn register_local_primary(
     log: Arc<dyn LogClient>,
     metadata: Arc<dyn MetadataClient>,
     clock: WallClock,
-    record: Node,
+    record: watch::Sender<Node>,
 ) -> JoinHandle<()> {
     let (name, takes, role) = ("dev".to_owned(), vec![InstanceType::Primary], watch::Sender::new(None));
     let agent = Agent { log, metadata, name, takes, primary_nodes: 1, clock, role };
-    let record = watch::Sender::new(record);
     tokio::spawn(async move { agent.run(record.subscribe()).await })
 }
 

@@ -67,7 +67,7 @@ pub use proxy::proxy_header;
 use rand::Rng;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
-pub use tls::{ClientAuthority, Tls};
+pub use tls::{ClientAuthority, Tls, pinned_connector};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};

@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, DigitallySignedStruct, ProtocolVersion, RootCertStore, SignatureScheme};
+use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -23,8 +24,8 @@ use super::client_gone::ClientStream;
 /// A certificate with its key.
 pub struct Tls {
     acceptor: TlsAcceptor,
-    /// Connects to servers that have the same certificate.
-    connector: TlsConnector,
+    /// SHA-256 of the certificate, in hexadecimal.
+    fingerprint: String,
     /// Hash of the certificate, where the standard says which one.
     binding: Option<Vec<u8>>,
     verifies_clients: bool,
@@ -71,16 +72,18 @@ impl Tls {
         let verifier = clients.map_or_else(|| Ok(WebPkiClientVerifier::no_client_auth()), ClientAuthority::verifier);
         let verifier = verifier.map_err(|error| format!("the CA of client certificates cannot be used: {error}"))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let pinned = Arc::new(Pinned(first.clone(), provider.signature_verification_algorithms));
+        let fingerprint = fingerprint(first);
         let cannot = |error| format!("the certificate and the key cannot be used: {error}");
-        let client = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
-        let client = client.map_err(cannot)?.dangerous().with_custom_certificate_verifier(pinned).with_no_client_auth();
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))
             .map_err(cannot)?;
-        let (acceptor, connector) = (Arc::new(config).into(), Arc::new(client).into());
-        Ok(Tls { acceptor, connector, binding, verifies_clients: clients.is_some() })
+        Ok(Tls { acceptor: Arc::new(config).into(), fingerprint, binding, verifies_clients: clients.is_some() })
+    }
+
+    /// The name of the certificate, for [`pinned_connector`].
+    pub fn fingerprint(&self) -> &str {
+        &self.fingerprint
     }
 
     pub(crate) fn verifies_clients(&self) -> bool {
@@ -90,7 +93,7 @@ impl Tls {
     /// Encrypts a connection to another compute, which must have this certificate. Only then does a relayed client's channel
     /// binding hold there.
     pub(crate) async fn connect(&self, socket: TcpStream) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-        self.connector.connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
+        pinned_connector(&self.fingerprint).connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
     /// The acceptor for a connection that does not begin with Postgres' own question for TLS.
@@ -99,9 +102,23 @@ impl Tls {
     }
 }
 
-/// Accepts one certificate.
+fn fingerprint(certificate: &[u8]) -> String {
+    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Connects only to a server whose certificate has this [`Tls::fingerprint`], whatever its names and its authority are.
+pub fn pinned_connector(fingerprint: &str) -> TlsConnector {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let pinned = Arc::new(Pinned(fingerprint.to_owned(), provider.signature_verification_algorithms));
+    let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let client =
+        client.expect("ring supports the default versions").dangerous().with_custom_certificate_verifier(pinned);
+    Arc::new(client.with_no_client_auth()).into()
+}
+
+/// Accepts one certificate, by its fingerprint.
 #[derive(Debug)]
-struct Pinned(CertificateDer<'static>, WebPkiSupportedAlgorithms);
+struct Pinned(String, WebPkiSupportedAlgorithms);
 
 impl ServerCertVerifier for Pinned {
     fn verify_server_cert(
@@ -112,9 +129,9 @@ impl ServerCertVerifier for Pinned {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        match shown.as_ref() == self.0.as_ref() {
+        match fingerprint(shown) == self.0 {
             true => Ok(ServerCertVerified::assertion()),
-            false => Err(rustls::Error::General("it has another --tls-certificate than this compute".to_owned())),
+            false => Err(rustls::Error::General("it has another --tls-certificate than expected".to_owned())),
         }
     }
 

@@ -3,10 +3,28 @@
 use std::process::Command;
 
 use super::{Files, admin, check, told};
+use crate::harness::api::Api;
 use crate::harness::tools::succeeded;
 use crate::harness::wait_for;
 
 const NEW_KEY: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2";
+
+#[test]
+fn the_consoles_editor_follows_a_new_certificate() {
+    let (files, next) = (Files::new(), Files::new());
+    let program = files.start("--require-tls");
+    let api = Api { address: program.address_of("watch"), token: "" };
+    let request = r#"{"user": "postgres", "sql": "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"}"#;
+    let is_encrypted =
+        || api.call("POST", "/v1/clusters/dev/branches/main/sql", request).1["results"][0]["rows"][0][0] == "t";
+    wait_for("the editor", is_encrypted);
+    for name in ["tls/certificate.pem", "tls/key.pem"] {
+        std::fs::rename(next.path(name), files.path(name)).expect("it can be renamed");
+    }
+    let verified = format!("sslmode=verify-ca sslrootcert={}", next.path("tls/authority.pem"));
+    wait_for("the new certificate", || told(program.address, &verified, &["SELECT 1"]) == "1");
+    wait_for("the editor", is_encrypted);
+}
 
 #[test]
 fn certificates_are_verified_shown_and_revoked() {

@@ -259,10 +259,11 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     step("compute open for writes");
     let (listen, memory_bytes) = (arguments.read_listen, arguments.memory / 16);
     let settings = ReplicaSettings { front, authentication, listen, memory_bytes, clients, objects, secret };
-    let record = Node {
+    let record = watch::Sender::new(Node {
         admin_address: shell::reachable(admin_address),
         ..Node::new(shell::reachable(address), NodeState::Primary)
-    };
+    });
+    settings.front.access.opened()?.publish_certificate(&record);
     let registered = register_local_primary(log.client(), log.metadata(), WallClock::default(), record);
     let most_replicas = settings.largest_size();
     let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;

@@ -63,6 +63,7 @@ impl Console {
             nodes.iter().find(writes).ok_or_else(|| unavailable(format!("branch {port_branch} has no primary now")))?;
         Ok(SqlTarget {
             address: primary.node.address.clone(),
+            certificate: primary.node.certificate.clone(),
             port_branch,
             branch: branch.to_owned(),
             client,

@@ -104,6 +104,8 @@ pub struct SqlAnswer {
 pub struct SqlTarget {
     /// Its Postgres port: host:port.
     pub address: String,
+    /// The fingerprint of the certificate that the compute has published; none if it offers no TLS.
+    pub certificate: Option<String>,
     /// The branch that this port belongs to.
     pub port_branch: String,
     /// The branch that is asked for. If it is another one, the primary of `main` hosts it.

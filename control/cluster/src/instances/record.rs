@@ -116,6 +116,8 @@ pub struct Node {
     pub memory_bytes: u64,
     /// Memory to which it can be resized; 0: it cannot.
     pub max_memory_bytes: u64,
+    /// SHA-256 of the certificate that it shows to Postgres clients, in hexadecimal; none: it offers no TLS.
+    pub certificate: Option<String>,
 }
 
 impl Node {
@@ -131,6 +133,7 @@ impl Node {
             zone: String::new(),
             memory_bytes: 0,
             max_memory_bytes: 0,
+            certificate: None,
         }
     }
 }
