@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_catalog::is_initialized;
 use alluvium_compute::Compute;
@@ -17,7 +18,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::admin::{observed, sampler};
@@ -144,8 +145,8 @@ impl Host for PostgresHost {
         *self.port.listener.lock() = None;
     }
 
-    async fn is_listening(&self, address: &str) -> bool {
-        TcpStream::connect(address).await.is_ok()
+    async fn is_closed(&self, address: &str, patience: Duration) -> bool {
+        super::probe::is_closed(tokio::net::lookup_host(address), patience).await
     }
 
     /// Only the server log is flushed, and no other process is told.

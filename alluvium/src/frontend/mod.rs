@@ -7,6 +7,7 @@ pub mod host;
 mod maintenance;
 #[cfg(feature = "columnar")]
 pub mod peers;
+mod probe;
 mod slots;
 mod stores;
 mod subscriptions;

@@ -143,7 +143,7 @@ async fn find_ended(mut losses: Losses, host: &impl Host, ended: &watch::Sender<
         ended.send_replace(None);
         let probe = async {
             if let Some(primary) = &lost {
-                while timeout(PROBE_TIMEOUT, host.is_listening(&primary.address)).await == Ok(true) {
+                while !host.is_closed(&primary.address, PROBE_TIMEOUT).await {
                     sleep(POLL_INTERVAL).await;
                 }
                 ended.send_replace(Some(primary.clone()));

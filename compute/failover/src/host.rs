@@ -30,8 +30,9 @@ pub trait Host: Send + Sync + 'static {
     /// Closes a port that no front end serves. Waiting connections are reset, and new ones are refused.
     fn close_port(&self);
 
-    /// Whether another node's port at `address` (host:port) takes a connection. The caller limits the time.
-    async fn is_listening(&self, address: &str) -> bool;
+    /// Whether another node's port at `address` (host:port) is closed: its name does not exist, or it takes no connection within
+    /// `patience`. The time to resolve the name does not count, and a failure of the resolver proves nothing.
+    async fn is_closed(&self, address: &str, patience: Duration) -> bool;
 
     /// Ends the process as the failure of its machine would, for an injected fault.
     fn crash(&self) -> !;

@@ -82,7 +82,7 @@ impl Host for TestHost {
 
     fn close_port(&self) {}
 
-    async fn is_listening(&self, _: &str) -> bool {
+    async fn is_closed(&self, _: &str, _: Duration) -> bool {
         unreachable!("a log in the same process loses no connection")
     }
 

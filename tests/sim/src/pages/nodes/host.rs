@@ -88,11 +88,11 @@ impl Host for SimHost {
 
     fn close_port(&self) {}
 
-    async fn is_listening(&self, address: &str) -> bool {
+    async fn is_closed(&self, address: &str, _: Duration) -> bool {
         let id = address.parse().expect("addresses here are numbers of processes");
         let is_open = self.plane.nodes.running().iter().any(|node| node.process.id == id);
         let is_hidden = self.plane.nodes.ports_are_hidden.load(Ordering::Relaxed);
-        is_open && !is_hidden && self.plane.sim.with(|world| world.links.carry(self.process.id, id))
+        !is_open || is_hidden || !self.plane.sim.with(|world| world.links.carry(self.process.id, id))
     }
 
     fn crash(&self) -> ! {
