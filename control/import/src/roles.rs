@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
+use alluvium_base::scram::is_md5_hash;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::password::scram_sha_256;
 use serde::{Deserialize, Serialize};
@@ -69,14 +70,18 @@ impl Globals {
                 }
                 continue;
             }
-            let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$"));
+            let own = address.get("password").filter(|_| address.get("user") == Some(name));
+            // The importing role's own password is known, so it gets a SCRAM verifier in place of its MD5 hash.
+            let hash = stored.filter(|stored| is_md5_hash(stored) && own.is_none());
+            let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$")).or(hash);
             if !existing.contains(name) {
-                let own = address.get("password").filter(|_| verifier.is_none() && address.get("user") == Some(name));
+                let own = own.filter(|_| verifier.is_none());
                 let password = own.map_or_else(|| "NULL".to_owned(), |own| escape_literal(&scram_sha_256(own.as_bytes())));
                 let sql = format!("CREATE ROLE {} PASSWORD {password}", escape_identifier(name));
                 globals.definitions.push(Definition { label: label.clone(), sql, ..Definition::default() });
                 if verifier.or(own).is_none() && row.text(3)? == "t" {
-                    globals.warn(&label, &format!("{}; set one at the target", password_problem(stored)));
+                    let problem = stored.map_or("has no password", |_| "has a password that the importing role cannot read");
+                    globals.warn(&label, &format!("{problem}; set one at the target"));
                 }
             }
             // DROP ROLE could fail for the objects of other databases.
@@ -86,6 +91,9 @@ impl Globals {
                 globals.add(format!("VALIDITY of {name}"), &[name], sql, format!("{alter} VALID UNTIL 'infinity'"));
             }
             let label = format!("PASSWORD of {name}");
+            if hash.is_some() {
+                globals.warn(&label, "is an MD5 hash; at the target it needs an access rule with the method md5, or set it anew");
+            }
             if let Some(verifier) = verifier {
                 let sql = format!("{alter} PASSWORD {}", escape_literal(verifier));
                 globals.add(label, &[name], sql, format!("{alter} PASSWORD NULL"));
@@ -127,14 +135,6 @@ impl Globals {
 fn memberships(server: &mut Server) -> Result<&'static str> {
     let is_alluvium = server.exists("SELECT 1 WHERE to_regclass('pg_catalog.alluvium_memberships') IS NOT NULL")?;
     Ok(if is_alluvium { "pg_catalog.alluvium_memberships" } else { "pg_auth_members" })
-}
-
-fn password_problem(stored: Option<&str>) -> &'static str {
-    match stored {
-        None => "has no password",
-        Some(stored) if stored.starts_with("md5") => "has an MD5 password",
-        Some(_) => "has a password that the importing role cannot read",
-    }
 }
 
 /// Applies the definitions that are new or have changed at the source, and undoes those that are gone.

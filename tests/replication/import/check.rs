@@ -38,7 +38,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
         "warning: DOMAIN public.amount",
         "warning: FUNCTION public.valid(integer)",
         "warning: ROLE readers: is a superuser only at the target",
-        "warning: ROLE legacy: has an MD5 password",
+        "warning: PASSWORD of legacy: is an MD5 hash",
     ];
     let text = import.fails(&["--check", "--jobs", "16", "--source-route", "port=1"], &findings);
     assert!(!text.contains("by_customer"), "{text}");

@@ -8,14 +8,15 @@ fn the_cutover_has_the_latest_roles() {
     let import = Move::new("postgres", "app");
     run(
         import.source,
-        "CREATE ROLE leaver LOGIN PASSWORD 'x' IN ROLE shop; GRANT CREATE ON DATABASE postgres TO readers",
+        "CREATE ROLE leaver LOGIN PASSWORD 'x' IN ROLE shop; GRANT CREATE ON DATABASE postgres TO readers;
+         SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'w'",
     );
     import.ctl(&START);
     run(
         import.source,
         "DROP ROLE leaver; CREATE ROLE joiner LOGIN PASSWORD 'y' IN ROLE readers; REVOKE readers FROM shop;
          ALTER ROLE shop NOBYPASSRLS PASSWORD 'z'; ALTER ROLE shop RESET synchronous_commit;
-         REVOKE CREATE ON DATABASE postgres FROM readers",
+         REVOKE CREATE ON DATABASE postgres FROM readers; SET password_encryption = md5; CREATE ROLE late LOGIN PASSWORD 'v'",
     );
     import.at_target(&format!("{BYPASS} CREATE ROLE namesake SUPERUSER"));
     run(import.source, "CREATE ROLE namesake ROLE shop");
