@@ -3,16 +3,20 @@
 //! It runs on our own server in Google's dialect, with encryption. `tests/emulators` runs it on other stores, through
 //! `ALLUVIUM_TEST_BUCKET` (a URL) and `ALLUVIUM_TEST_BUCKET_OPTIONS` (its endpoint, its credentials, and perhaps a key).
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
 
 use super::{assert_refused, key_file, run, words};
 use crate::harness::cluster::{Cluster, query};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::s3::{Fault, Honesty, S3Server};
 use crate::harness::tier::Tier;
-use crate::harness::{Program, tools, wait_for};
+use crate::harness::{Program, binary, tools, wait_for};
 
 /// 8 MB that do not compress, so that a layer is uploaded in parts.
 const TABLE: &str = "CREATE TABLE t AS SELECT n, (SELECT string_agg(sha512((n * 100 + k)::text::bytea), '') FROM generate_series(1, 25) k) AS v
@@ -101,4 +105,42 @@ async fn a_store_that_ignores_generations_is_refused() {
             "conditional PUT is not honoured",
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_upload_asks_for_server_side_encryption() {
+    let (directory, seen) =
+        (tempfile::tempdir().expect("a temporary directory"), Arc::new(Mutex::new(BTreeSet::new())));
+    let noted = seen.clone();
+    let server = S3Server::start(Honesty::Honest, move |_, request| {
+        let header = |name: &str| request.headers.get(name).map(String::as_str);
+        let kind = match request.method.as_str() {
+            "POST" if request.query.contains_key("uploads") => "in parts",
+            // A part has the encryption of its upload.
+            "PUT" if request.query.contains_key("partNumber") => return Fault::None,
+            "PUT" if header("if-none-match").is_some() => "create",
+            "PUT" if header("if-match").is_some() => "replace",
+            "PUT" => "whole",
+            _ => return Fault::None,
+        };
+        let asked = ["", "-aws-kms-key-id"].map(|end| header(&format!("x-amz-server-side-encryption{end}")));
+        noted.lock().insert((kind, asked == [Some("aws:kms"), Some("own-key")]));
+        Fault::None
+    });
+    let (server, root) = (server.await, directory.path().display());
+    let credentials = "[default]\naws_access_key_id = tester\naws_secret_access_key = secret\n";
+    std::fs::write(directory.path().join("credentials"), credentials).expect("the directory can be written");
+    let line = format!(
+        "dev --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 2GiB --data-dir {root}/data --store s3://alluvium/database \
+         --store-endpoint {} --store-region us-east-1 --store-credentials {root}/credentials",
+        server.endpoint()
+    );
+    let mut dev = Command::new(binary());
+    dev.args(words(&line)).env("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms").env("AWS_SSE_KMS_KEY_ID", "own-key");
+    let dev = Tier::of(dev.stdout(Stdio::piped()).spawn().expect("it starts"), "dev");
+    // The size of a layer depends on the time of its flush, but this export always exceeds one part.
+    query(dev.address("psql"), "COPY (SELECT repeat('x', 1 << 20) FROM generate_series(1, 13)) TO 'store://large.txt'");
+    query(dev.address("psql"), "CREATE TABLE t AS SELECT 1");
+    dev.stop();
+    assert_eq!(*seen.lock(), BTreeSet::from(["create", "in parts", "replace", "whole"].map(|kind| (kind, true))));
 }
