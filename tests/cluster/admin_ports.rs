@@ -157,3 +157,13 @@ async fn displayed_statements_hold_no_passwords() {
     client.query(mixed, &[&"a"]).await.expect(mixed);
     check(mixed, "SELECT $2 = $1 AS password").await;
 }
+
+#[test]
+fn an_address_that_the_log_would_refuse_is_an_error_at_the_start() {
+    let host = "h".repeat(alluvium_logstore::liveness::attachments::MAX_ADDRESS_BYTES - ":65535".len() + 1);
+    let mut compute = Command::new("timeout");
+    compute.args(["60", &crate::harness::binary(), "compute", "--log", "127.0.0.1:1", "--advertise-host", &host]);
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let said = compute.current_dir(&directory).output().expect("it starts").stderr;
+    assert!(String::from_utf8_lossy(&said).contains("--advertise-host must have at most 506 bytes"));
+}

@@ -135,7 +135,9 @@ async fn rules_and_the_limit_go_by_the_address_that_a_trusted_proxy_names() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
     let files = Files::new();
-    files.set_rules("hostssl all app all scram-sha-256");
+    files.set_rules("hostssl all +certified all trust clientcert=verify-ca\nhostssl all app,former all scram-sha-256");
+    let (tls, own) = (files.path("tls"), files.options());
+    let options = format!("{own} --tls-client-authority {tls}/authority.pem");
     let (root, log) = (files.path(""), TestLog::start(files.path("log").as_ref()).await);
     let common = format!("--log {} --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 64MiB", log.address);
     let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
@@ -147,14 +149,19 @@ async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
         )
     };
     let _pages = start(format!("pageserver --shards 1 --store file://{root}objects --data-dir {root}pages"));
-    let main = start(format!("compute --pool --temp-dir {root}a {}", files.options()));
+    let main = start(format!("compute --pool --temp-dir {root}a {options}"));
     let address = main.address("psql");
     wait_for("the primary", || told(address, "", &["SELECT pg_is_in_recovery()"]) == "f");
     admin(address, "CREATE USER app PASSWORD 'right'", "");
+    admin(
+        address,
+        "CREATE ROLE certified; CREATE USER ann IN ROLE certified; CREATE USER former IN ROLE certified",
+        "",
+    );
     // Otherwise the next compute becomes its standby.
     ctl("instance scale primary 1 --wait");
     ctl("branch create trial");
-    let other = start(format!("compute --pool --temp-dir {root}b {}", files.options()));
+    let other = start(format!("compute --pool --temp-dir {root}b {options}"));
     ctl("instance create trial --type primary --branch trial --wait");
 
     let relayed = "user=app options=-calluvium.branch=trial";
@@ -168,6 +175,21 @@ async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
             (&format!("{relayed} password=right"), "no pg_hba.conf entry"),
             // The instance sees the address of the relay, for which `postgres` has the method `trust`.
             ("options=-calluvium.branch=trial", "no password supplied"),
+        ],
+    );
+    // A certificate admits its client only at the instance's own address, whichever of the two computes requires it.
+    admin(address, "REVOKE certified FROM former", "");
+    let certified = |user: &str| {
+        format!(
+            "user={user} options=-calluvium.branch=trial sslmode=require sslcert={tls}/certificate.pem sslkey={tls}/key.pem"
+        )
+    };
+    check(other.address("psql"), &[(&certified("ann"), ""), (&certified("former"), "")]);
+    check(
+        address,
+        &[
+            (&certified("ann"), "relaying a connection that requires a client certificate"),
+            (&certified("former"), "connection requires a valid client certificate"),
         ],
     );
     drop((main, other));

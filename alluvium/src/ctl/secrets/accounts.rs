@@ -202,6 +202,24 @@ impl StoreAdmin {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn the_stores_response_is_bounded() {
+        for (bytes, is_accepted) in [(MAX_RESPONSE_BYTES, true), (MAX_RESPONSE_BYTES + 1, false)] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let endpoint = Url::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+            tokio::spawn(
+                axum::serve(listener, axum::Router::new().fallback(async move || vec![0_u8; bytes])).into_future(),
+            );
+            let admin =
+                StoreAdmin { client: http::plain().clone(), endpoint, key: "k".to_owned(), secret: "s".to_owned() };
+            let outcome = admin.put("add-user", "", Vec::new()).await;
+            assert_eq!(
+                outcome.map_err(|error| error.contains("exceeds")),
+                if is_accepted { Ok(()) } else { Err(true) }
+            );
+        }
+    }
+
     #[test]
     fn a_tier_changes_only_its_own_objects() {
         let allowed = |action: &str, object: &str| {
