@@ -322,6 +322,24 @@ fn the_encryption_key_outlives_the_loss_of_the_other_secrets() {
 }
 
 #[test]
+fn a_balancer_ends_write_sessions_only_after_a_standby_would_have_taken_over() {
+    const TAKEOVER_AFTER_MS: u32 = 700;
+    for path in ["haproxy.cfg", "compose/haproxy.cfg"] {
+        let file = read(path);
+        // The defaults, and the section of writes, whose values count.
+        let writes = &file[..file.find("listen reads").or(file.find("frontend reads")).expect("a section of reads")];
+        let number = |setting: &str| -> u32 {
+            let value = writes.rsplit_once(&format!(" {setting} ")).expect(setting).1.split_whitespace().next();
+            value.expect(setting).trim_end_matches("ms").parse().expect(setting)
+        };
+        let lost_check_ms = number("timeout connect").min(number("inter")).min(number("timeout check"));
+        let (pause_ms, further_checks) = (number("fastinter"), number("fall") - 1);
+        assert!(further_checks * (lost_check_ms + pause_ms) > TAKEOVER_AFTER_MS, "{path}: a stall ends sessions");
+        assert!(number("inter") + further_checks * pause_ms < 300, "{path}: a compute that refuses stays too long");
+    }
+}
+
+#[test]
 fn an_imported_key_file_keeps_the_current_key() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::create_dir(directory.path().join("own")).expect("it can be written");
