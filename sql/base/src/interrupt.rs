@@ -1,15 +1,15 @@
 //! Interrupts: query cancellation, timeouts and the memory limit. Running code polls one flag, and waiting code is woken by one
 //! mechanism.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
 use crate::suspension::Suspension;
-use crate::usage::Usage;
+use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
 
 /// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
@@ -73,6 +73,8 @@ pub struct Interrupt {
     pub suspension: Suspension,
     /// The session's counters of reads and writes.
     pub usage: Usage,
+    /// Counts the CPU time of the columnar engine's threads for this session, once it is set.
+    pub worker_cpu: OnceLock<Arc<CpuMeter>>,
 }
 
 impl Default for Interrupt {
@@ -93,6 +95,7 @@ impl Default for Interrupt {
             is_overdue: AtomicBool::new(false),
             suspension: Suspension::default(),
             usage: Usage::default(),
+            worker_cpu: OnceLock::new(),
         }
     }
 }

@@ -332,7 +332,9 @@ impl Batches {
     ) -> Batches {
         let task_context = workers.task(translator.is_frugal, &context.spill_space);
         let (sender, batches) = mpsc::channel(READY_BATCHES);
-        let part = Arc::new(Interrupt::default());
+        let mut part = Interrupt::default();
+        part.worker_cpu = context.statement.interrupt().worker_cpu.clone();
+        let part = Arc::new(part);
         let task = workers.runtime().spawn(supervised(part.clone(), async move {
             let run = async {
                 let mut stream = execute_stream(operators, task_context?)?;

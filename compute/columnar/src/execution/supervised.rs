@@ -33,7 +33,15 @@ tokio::task_local! {
 /// Runs a task for the part of `interrupt`, and so the tasks that its operators spawn.
 pub(crate) async fn supervised<T>(interrupt: Arc<Interrupt>, task: impl Future<Output = T>) -> T {
     let mut task = std::pin::pin!(PART.scope(interrupt.clone(), task));
-    std::future::poll_fn(|context| supervision::supervise(&interrupt, || task.as_mut().poll(context))).await
+    std::future::poll_fn(|context| step(&interrupt, || task.as_mut().poll(context))).await
+}
+
+/// Runs work for a part on a thread of the engine.
+fn step<T>(part: &Interrupt, work: impl FnOnce() -> T) -> T {
+    supervision::supervise(part, || match part.worker_cpu.get() {
+        Some(meter) => meter.measure(work),
+        None => work(),
+    })
 }
 
 /// Has DataFusion's tasks inherit the part of the task that spawns them.
@@ -56,7 +64,7 @@ impl JoinSetTracer for Inherit {
 
     fn trace_block(&self, work: Box<dyn FnOnce() -> Outcome + Send>) -> Box<dyn FnOnce() -> Outcome + Send> {
         match PART.try_with(Arc::clone) {
-            Ok(interrupt) => Box::new(move || supervision::supervise(&interrupt, work)),
+            Ok(interrupt) => Box::new(move || step(&interrupt, work)),
             Err(_) => work,
         }
     }

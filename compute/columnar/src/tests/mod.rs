@@ -177,3 +177,26 @@ fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
         }
     }
 }
+
+#[test]
+fn the_cpu_time_of_the_workers_counts_for_the_session_that_has_a_meter() {
+    /// A clock that advances whenever a thread reads it.
+    fn readings() -> i64 {
+        thread_local!(static READINGS: std::cell::Cell<i64> = const { std::cell::Cell::new(0) });
+        READINGS.replace(READINGS.get() + 1)
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut session = connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    let meter = Arc::new(alluvium_base::usage::CpuMeter::new(readings));
+    session.context().interrupt.worker_cpu.set(meter.clone()).expect("the first meter");
+    let query = "SELECT kind, sum(amount) FROM t GROUP BY 1";
+    run(&mut session, &format!("{TABLES}; SET alluvium.columnar = off; {query}"));
+    assert_eq!(meter.total_us(), 0);
+    run(&mut session, &format!("SET alluvium.columnar = force; {query}"));
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while !meter.is_idle() {
+        assert!(std::time::Instant::now() < deadline, "a worker does not end");
+        std::thread::yield_now();
+    }
+    assert!(meter.total_us() > 0);
+}

@@ -185,7 +185,7 @@ pub struct VerifiedStatement {
 /// One execution of a statement: the mean over its samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Measurement {
-    /// Its time, without planning and the waits for pages.
+    /// Its CPU time in all threads, without planning.
     pub ms: f64,
     /// The pages that it has read. Those of the columnar engine do not count.
     pub pages: f64,

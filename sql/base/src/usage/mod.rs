@@ -8,6 +8,7 @@
 //! session, so the counts of an idle one are visible.
 
 mod counters;
+mod cpu_meter;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 pub use self::counters::{AccessPath, Counter, Counters, DatabaseUsage, IoUsage, Pages, SessionCounts};
+pub use self::cpu_meter::CpuMeter;
 use crate::interrupt::Interrupt;
 use crate::supervision::with_current;
 

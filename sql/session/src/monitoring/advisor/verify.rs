@@ -11,6 +11,7 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
+use alluvium_base::usage::CpuMeter;
 use alluvium_catalog::Oid;
 use alluvium_planner::plan::Node;
 use alluvium_settings::Scope;
@@ -41,11 +42,14 @@ const MAX_RUNS: usize = 10;
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_SAMPLE_PAUSES: u32 = 50;
 const MAX_PAUSES: u32 = 300;
+/// The pauses after a run, in which the columnar engine's threads finish their last step.
+const STEP_PAUSE: Duration = Duration::from_micros(200);
+const MAX_STEP_PAUSES: usize = 500;
 
 /// One execution of a statement: the mean of its samples' quickest runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Measurement {
-    /// The time without the waits for pages, which depend on the size of the cache. For the row engine, at most its CPU time.
+    /// The CPU time of all threads, given [`Advisor::with_thread_clock`]. Otherwise the elapsed time without the waits for pages.
     pub ms: f64,
     /// The pages that the row engine has used.
     pub pages: f64,
@@ -246,8 +250,9 @@ impl Advisor {
                 parts.push(part.clone());
             }
         });
-        // The columnar engine has threads of its own.
-        let cpu_us = || self.thread_cpu_us.filter(|_| parts.is_empty()).map(|clock| clock());
+        let workers =
+            self.thread_cpu_us.map(|clock| context.interrupt.worker_cpu.get_or_init(|| Arc::new(CpuMeter::new(clock))));
+        let cpu_us = || self.thread_cpu_us.zip(workers).map(|(own, workers)| (own(), workers.total_us()));
         let run = || -> Result<Measurement> {
             let cpu_before_us = cpu_us();
             let (began_us, reads_before, mut row) = (clock(), store.page_reads(), Row::new());
@@ -255,7 +260,11 @@ impl Advisor {
             while source.next(&mut row)? {}
             let reads = store.page_reads() - reads_before;
             let own_us = (clock() - began_us - reads.wait_us.cast_signed()).max(0);
-            let ms = cpu_us().zip(cpu_before_us).map_or(own_us, |(now, before)| own_us.min(now - before)) as f64 / 1e3;
+            drop(source);
+            let is_working = |_: &usize| workers.is_some_and(|workers| !workers.is_idle());
+            (0..MAX_STEP_PAUSES).take_while(is_working).for_each(|_| std::thread::park_timeout(STEP_PAUSE));
+            let spent = |(now, before): ((i64, i64), (i64, i64))| own_us.min(now.0 - before.0) + now.1 - before.1;
+            let ms = cpu_us().zip(cpu_before_us).map_or(own_us, spent) as f64 / 1e3;
             Ok(Measurement { ms, pages: reads.pages.iter().sum::<u64>() as f64 })
         };
         let mut best = run()?;
