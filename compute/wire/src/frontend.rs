@@ -224,11 +224,14 @@ impl<'a> Fields<'a> {
 
     /// A zero-terminated string.
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
-        let end = self.rest.iter().position(|&byte| byte == 0).ok_or(Malformed::Unterminated)?;
-        let text = self.take(end)?;
-        self.take(1)?;
         // Most portal names are empty.
-        if text.is_empty() { Ok("") } else { utf8(text) }
+        if let [0, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok("");
+        }
+        let text = self.take(memchr::memchr(0, self.rest).ok_or(Malformed::Unterminated)?)?;
+        self.take(1)?;
+        utf8(text)
     }
 
     /// A number of elements, each at least two bytes long: no vector outgrows its frame.

@@ -377,14 +377,23 @@ fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-fn begins_word(byte: u8) -> bool {
+const fn begins_word(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || byte == b'_' || !byte.is_ascii()
 }
 
 pub(crate) fn continues_word(byte: u8) -> bool {
-    begins_word(byte) || byte.is_ascii_digit() || byte == b'$'
+    static BY_BYTE: [bool; 256] = {
+        let (mut table, mut at) = ([false; 256], 0);
+        while at < table.len() {
+            let byte = at as u8;
+            table[at] = begins_word(byte) || byte.is_ascii_digit() || byte == b'$';
+            at += 1;
+        }
+        table
+    };
+    BY_BYTE[usize::from(byte)]
 }
 
 fn is_operator_byte(byte: u8) -> bool {
-    b"+-*/<>=~!@#%^&|`?".contains(&byte)
+    matches!(byte, b'+' | b'-' | b'*' | b'/' | b'<'..=b'@' | b'~' | b'!' | b'#' | b'%' | b'^' | b'&' | b'|' | b'`')
 }

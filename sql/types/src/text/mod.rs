@@ -278,5 +278,6 @@ pub fn put_integer(value: i64, out: &mut String) {
     if value < 0 {
         out.push('-');
     }
-    out.push_str(std::str::from_utf8(&buffer[start..]).expect("digits are ASCII"));
+    // The mask tells the compiler that each character takes one byte.
+    out.extend(buffer[start..].iter().map(|digit| char::from(digit & 0x7f)));
 }
