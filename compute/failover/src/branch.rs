@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_cluster::write_stop::WriteStop;
+use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_pageserver::cluster::branches::log_of;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
@@ -17,6 +18,7 @@ pub struct Branch {
     /// Its name when it was looked up.
     pub name: String,
     directory: Directory,
+    metadata: Arc<dyn MetadataClient>,
     /// The log, in the branch's LSNs.
     pub log: Arc<dyn LogClient>,
 }
@@ -26,15 +28,15 @@ impl Branch {
     pub async fn find(name: &str, clients: &Clients) -> Result<Branch, NodeError> {
         let directory = Directory::new(clients.metadata.clone());
         let found = directory.load().await.map_err(unknown)?;
-        let log = clients.log.clone();
+        let (log, metadata) = (clients.log.clone(), clients.metadata.clone());
         match found.branch(name) {
             Some(record) => {
                 let log = log_of(&found, record.branch, log).map_err(|error| NodeError::Branch(error.to_string()))?;
-                Ok(Branch { id: record.branch, name: record.name.clone(), directory, log })
+                Ok(Branch { id: record.branch, name: record.name.clone(), directory, metadata, log })
             }
             // No page server has registered the first branch yet.
             None if name == MAIN_NAME && found.branches.is_empty() => {
-                Ok(Branch { id: MAIN_BRANCH, name: MAIN_NAME.to_owned(), directory, log })
+                Ok(Branch { id: MAIN_BRANCH, name: MAIN_NAME.to_owned(), directory, metadata, log })
             }
             None => {
                 Err(NodeError::Branch(format!("there is no branch {name:?}; `alluvium ctl branch list` shows them")))
@@ -47,7 +49,13 @@ impl Branch {
         self.directory.is_renamed(self.id, &self.name).await.map_err(unknown)
     }
 
-    /// Resolves when that is so.
+    /// Whether a primary must not serve it: it has been renamed, or a switchover has stopped writes.
+    pub async fn is_closed(&self) -> Result<bool, NodeError> {
+        let (is_renamed, stop) = futures::join!(self.is_renamed(), WriteStop::read(&*self.metadata));
+        Ok(is_renamed? || stop.map_err(|error| unknown(error.into()))?.is_some())
+    }
+
+    /// Resolves when [`Branch::is_renamed`] holds.
     pub async fn renamed(&self) {
         self.directory.renamed(self.id, &self.name).await;
     }

@@ -246,9 +246,9 @@ impl<H: BranchHost> Shared<H> {
             wait_for_other_writer(branch).await?;
         }
         let compute = Compute::start(config, branch.log.clone(), pages.clone()).await.map_err(unavailable)?;
-        let server = match branch.is_renamed().await {
+        let server = match branch.is_closed().await {
             Ok(false) => self.host.open(&compute, branch),
-            Ok(true) => Err("it has just been restored: connect again".to_owned()),
+            Ok(true) => Err("it has just been restored, or a switchover has stopped writes: connect again".to_owned()),
             Err(error) => Err(error.to_string()),
         };
         match server {

@@ -17,7 +17,7 @@
 //! [`Role`]. So scaling and failover need no process that could be missing. `alluvium ctl` and the admin API change the
 //! instances through [`Computes`].
 //!
-//! None of this is needed for correctness: of two primaries of a branch, the log accepts one, by its epoch.
+//! Except for [`write_stop`], none of this is needed for correctness: of two primaries of a branch, the log accepts one, by its epoch.
 //!
 //! # Invariants
 //!
@@ -40,6 +40,7 @@ mod shards;
 mod storage;
 mod stores;
 mod tier_client;
+pub mod write_stop;
 
 pub use branches::expiry::cancel_expiries;
 pub use branches::restore_points::RestorePoint;

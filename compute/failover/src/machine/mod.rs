@@ -17,6 +17,7 @@ mod suspension;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use alluvium_cluster::write_stop::WriteStop;
 use alluvium_cluster::{NodeState, OrderKind, Role, RoleKind};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::liveness::attachments::Primary;
@@ -68,8 +69,8 @@ enum Reason {
     Stop,
     Role(Option<Role>),
     Failure(String),
-    /// A restore in place has changed the name of its branch.
-    Renamed,
+    /// A restore in place has changed the name of its branch, or a switchover has stopped writes.
+    Closed,
 }
 
 /// An event while a compute serves.
@@ -183,10 +184,10 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                     Some(primary) => serving = primary,
                     None => return Ok(Next::Role),
                 },
-                // A restore fences the primary, which may notice that first.
+                // A restore or a switchover fences the primary, which may notice that first.
                 Event::Leave(Reason::Failure(message)) => {
-                    let is_renamed = timeout(RENAME_CHECK_TIMEOUT, branch.is_renamed()).await;
-                    let reason = if let Ok(Ok(true)) = is_renamed { Reason::Renamed } else { Reason::Failure(message) };
+                    let is_closed = timeout(RENAME_CHECK_TIMEOUT, branch.is_closed()).await;
+                    let reason = if let Ok(Ok(true)) = is_closed { Reason::Closed } else { Reason::Failure(message) };
                     return self.leave(serving, reason).await;
                 }
                 // A client has connected since the instance was found unused.
@@ -220,7 +221,10 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             }
         }
         let follows = match role.kind {
-            RoleKind::Primary => false,
+            RoleKind::Primary => {
+                WriteStop::absent(&*self.node.clients.metadata).await;
+                false
+            }
             // A client waits to write. Another node may have had a client too, and have become the primary first.
             _ if role.is_suspended => tokio::select! {
                 biased;
@@ -261,16 +265,23 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     async fn elected(&self, branch: &Branch) -> Cause {
         sleep_until(self.holdoff_until).await;
         let (metadata, config) = (&*self.node.clients.metadata, &self.node.config);
-        let election = Election::new(metadata, branch.id, &config.compute.name);
-        election.win(&*branch.log, &self.node.host, config.takeover_after).await
+        loop {
+            WriteStop::absent(metadata).await;
+            let election = Election::new(metadata, branch.id, &config.compute.name);
+            tokio::select! {
+                biased;
+                () = WriteStop::begun(metadata) => {}
+                cause = election.win(&*branch.log, &self.node.host, config.takeover_after) => return cause,
+            }
+        }
     }
 
-    /// Waits until a new primary may serve. Shuts it down if its branch has lost its name to a restore in place.
+    /// Waits until a new primary may serve. Shuts it down if its branch is closed.
     async fn admit(&self, compute: Arc<Compute>, branch: &Branch) -> Result<Option<Arc<Compute>>, NodeError> {
         if let Some((epoch, lease)) = compute.epoch().zip(self.node.config.compute.read_lease) {
             outlast_predecessors(&*branch.log, branch.id, epoch, lease).await;
         }
-        unless_renamed(compute, branch).await
+        unless_closed(compute, branch).await
     }
 
     /// Opens the front end of a compute and publishes both.
@@ -309,7 +320,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             biased;
             () = self.stop.clone() => Event::Leave(Reason::Stop),
             next = self.next_role(role) => Event::Leave(Reason::Role(next)),
-            () = branch.renamed() => Event::Leave(Reason::Renamed),
+            () = branch.renamed() => Event::Leave(Reason::Closed),
+            () = WriteStop::begun(&*self.node.clients.metadata), if is_primary => Event::Leave(Reason::Closed),
             failure = serving.compute.failed() => Event::Leave(Reason::Failure(failure.message().to_owned())),
             cause = self.elected(branch), if role.kind == RoleKind::Standby && !is_primary => Event::Elected(cause),
             () = wait_until_unused(&serving.front_end, suspend_after), if is_primary => Event::Unused,
@@ -328,7 +340,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         }
     }
 
-    /// Makes an elected standby the primary; none if the branch has been renamed meanwhile.
+    /// Makes an elected standby the primary; none if the branch has been closed meanwhile.
     async fn promote(
         &self,
         standby: Serving<H::FrontEnd>,
@@ -371,7 +383,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             (Reason::Role(_), _) => config.drain_timeout,
             // The clients of a replica outside a pool have no other node to move to meanwhile.
             (Reason::Stop, _) if is_primary || self.is_of_pool() => config.drain_timeout,
-            (Reason::Stop | Reason::Failure(_) | Reason::Renamed, _) => Duration::ZERO,
+            (Reason::Stop | Reason::Failure(_) | Reason::Closed, _) => Duration::ZERO,
         };
         if let Some(OrderKind::Drain | OrderKind::Yield) = order {
             self.holdoff_until = Instant::now() + ELECTION_HOLDOFF;
@@ -396,21 +408,21 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                 flushed.map(|()| Next::Stop).map_err(|error| NodeError::NotDurable(error.to_string()))
             }
             Reason::Stop => Ok(Next::Stop),
-            Reason::Role(_) | Reason::Renamed => Ok(Next::Role),
+            Reason::Role(_) | Reason::Closed => Ok(Next::Role),
         }
     }
 }
 
-/// Shuts down a new primary whose branch has lost its name to a restore in place.
-async fn unless_renamed(compute: Arc<Compute>, branch: &Branch) -> Result<Option<Arc<Compute>>, NodeError> {
+/// Shuts down a new primary whose branch has lost its name to a restore in place, or whose writes a switchover has stopped.
+async fn unless_closed(compute: Arc<Compute>, branch: &Branch) -> Result<Option<Arc<Compute>>, NodeError> {
     if compute.is_replica() {
         return Ok(Some(compute));
     }
-    let is_renamed = branch.is_renamed().await;
-    if let Ok(false) = is_renamed {
+    let is_closed = branch.is_closed().await;
+    if let Ok(false) = is_closed {
         return Ok(Some(compute));
     }
     // It has served no client, so no commit waits.
     let _ = compute.shutdown().await;
-    is_renamed.map(|_| None)
+    is_closed.map(|_| None)
 }

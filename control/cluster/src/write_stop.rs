@@ -1,0 +1,90 @@
+//! The stop of all writes for a switchover to another region: one key of the metadata map.
+//!
+//! A switchover writes the key, and then takes the epoch of every branch. A primary takes its epoch, and then looks for the key. One of
+//! them always sees the other, so no commit is acknowledged once the epochs are taken.
+
+use std::time::Duration;
+
+use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
+use bytes::Bytes;
+use futures::StreamExt;
+use tokio::time::sleep;
+
+/// It is volatile, so the database that is restored from a backup does not have it.
+const KEY: &str = "volatile/write-stop";
+const REVOCABLE: &[u8] = b"revocable";
+const FINAL: &[u8] = b"final";
+/// The pause before the log is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+
+/// A stop of writes, as it was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteStop {
+    version: u64,
+    /// Another region may accept writes, so the stop cannot be revoked.
+    pub is_final: bool,
+}
+
+impl WriteStop {
+    /// The stop that is in force.
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<WriteStop>, LogError> {
+        let found = metadata.get(KEY).await?;
+        Ok(found.map(|found| WriteStop { version: found.version, is_final: found.bytes != REVOCABLE }))
+    }
+
+    /// Stops writes, or returns the stop that is in force. Primaries that run must still be fenced.
+    pub async fn begin(metadata: &dyn MetadataClient) -> Result<WriteStop, LogError> {
+        metadata.compare_and_swap(KEY, None, Some(Bytes::from_static(REVOCABLE))).await?;
+        let revoked = || LogError::Unavailable { reason: "the stop of writes was revoked concurrently".to_owned() };
+        WriteStop::read(metadata).await?.ok_or_else(revoked)
+    }
+
+    /// Makes it final. False if it has changed since it was read: writes may have been accepted meanwhile.
+    pub async fn finalize(self, metadata: &dyn MetadataClient) -> Result<bool, LogError> {
+        Ok(self.is_final || self.swap(metadata, Some(Bytes::from_static(FINAL))).await?)
+    }
+
+    /// Lets primaries start again. False if it is final, or has changed since it was read.
+    pub async fn revoke(self, metadata: &dyn MetadataClient) -> Result<bool, LogError> {
+        Ok(!self.is_final && self.swap(metadata, None).await?)
+    }
+
+    async fn swap(self, metadata: &dyn MetadataClient, value: Option<Bytes>) -> Result<bool, LogError> {
+        Ok(matches!(metadata.compare_and_swap(KEY, Some(self.version), value).await?, SwapOutcome::Swapped { .. }))
+    }
+
+    /// Resolves when writes are stopped. Waits through outages of the log service.
+    pub async fn begun(metadata: &dyn MetadataClient) {
+        loop {
+            if let Ok(mut states) = metadata.watch(KEY).await {
+                while let Some(Ok(state)) = states.next().await {
+                    if state.values.is_empty() {
+                        continue;
+                    }
+                    // A watch may show an old state.
+                    match WriteStop::read(metadata).await {
+                        Ok(Some(_)) => return,
+                        Ok(None) => {}
+                        Err(_) => break,
+                    }
+                }
+            }
+            sleep(ASK_AGAIN).await;
+        }
+    }
+
+    /// Resolves when writes are not stopped. Waits through outages of the log service.
+    pub async fn absent(metadata: &dyn MetadataClient) {
+        let mut is_logged = false;
+        loop {
+            match WriteStop::read(metadata).await {
+                Ok(None) => return,
+                Ok(Some(_)) if !std::mem::replace(&mut is_logged, true) => {
+                    tracing::warn!("a switchover to another region has stopped writes: no primary can start");
+                }
+                _ => {}
+            }
+            sleep(ASK_AGAIN).await;
+        }
+    }
+}
