@@ -14,6 +14,7 @@ use alluvium_base::store::{
 };
 use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
+use alluvium_storage::commit::Moment;
 use alluvium_storage::page::Page;
 use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
@@ -278,7 +279,16 @@ impl Compute {
         };
         let grant = EpochGrant { epoch: status.epoch, end_lsn: begins_at };
         let contact = Arc::new(Contact::new(None, None));
-        let (engine, _) = assemble(config, grant, pages, contact, Some(Standby::default()));
+        let mut standby = Standby::default();
+        // The first region may be gone, and then no commit will tell how old the state is.
+        if let Some(age) = log.backup_age(branch) {
+            standby.lag.set_backup_age(age);
+            match pages.commit_at(branch, Moment::Lsn(begins_at)).await {
+                Ok(found) => standby.last_commit_us = found.at.map_or(0, |commit| commit.time_us).into(),
+                Err(error) => tracing::warn!(%error, "the time of the last replayed commit is unknown"),
+            }
+        }
+        let (engine, _) = assemble(config, grant, pages, contact, Some(standby));
         let eviction = Eviction::start(engine.cache.clone())?;
         let (follower, followed) = (engine.clone(), log.clone());
         let driver = tokio::spawn(async move {

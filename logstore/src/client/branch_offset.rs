@@ -152,6 +152,10 @@ impl LogClient for ShiftedLog {
         self.inner.losses(branch)
     }
 
+    fn backup_age(&self, branch: BranchId) -> Option<std::time::Duration> {
+        self.inner.backup_age(branch)
+    }
+
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
         self.inner.stream_lengths().await
     }

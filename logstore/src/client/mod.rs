@@ -255,6 +255,11 @@ pub trait LogClient: Send + Sync {
         futures::stream::pending().boxed()
     }
 
+    /// For a log that is read from backups: the time since the end that [`LogClient::status`] reports was the end of the real log.
+    fn backup_age(&self, _branch: BranchId) -> Option<Duration> {
+        None
+    }
+
     /// The durable lengths of all streams: one request, however many branches the caller follows.
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError>;
 

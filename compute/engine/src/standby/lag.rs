@@ -13,6 +13,8 @@ pub(crate) struct Lag {
     current_us: AtomicU64,
     /// How long it last took until what was durable was applied, in microseconds.
     delay_us: AtomicU64,
+    /// The age that the end of the log already had at `current_us`, in microseconds. Zero unless the log is read from backups.
+    backup_age_us: AtomicU64,
     /// End of the log as it was last heard of.
     log_end: AtomicU64,
     /// The log's last answer: microseconds after `began`.
@@ -25,6 +27,7 @@ impl Default for Lag {
             began: Instant::now(),
             current_us: AtomicU64::new(0),
             delay_us: AtomicU64::new(0),
+            backup_age_us: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
             heard_us: AtomicU64::new(0),
         }
@@ -35,7 +38,7 @@ impl Lag {
     /// How old the state is that readers see, at most.
     pub(crate) fn age(&self) -> Duration {
         let current = Duration::from_micros(self.current_us.load(Ordering::Acquire));
-        self.began.elapsed().saturating_sub(current)
+        self.began.elapsed().saturating_sub(current) + Duration::from_micros(self.backup_age_us.load(Ordering::Acquire))
     }
 
     /// How much of the log is not applied, in bytes.
@@ -52,6 +55,11 @@ impl Lag {
     pub(super) fn heard(&self, log_end: Lsn) {
         self.log_end.fetch_max(log_end.0, Ordering::AcqRel);
         self.heard_us.store(self.began.elapsed().as_micros() as u64, Ordering::Release);
+    }
+
+    /// Notes the age of the end that was applied last, for a log that is read from backups.
+    pub(crate) fn set_backup_age(&self, age: Duration) {
+        self.backup_age_us.store(age.as_micros() as u64, Ordering::Release);
     }
 
     pub(super) fn reached(&self, at: Instant) {

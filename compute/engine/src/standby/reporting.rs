@@ -30,21 +30,23 @@ impl Reporting {
     pub(crate) fn start(engine: &Arc<Engine>, log: Arc<dyn LogClient>) -> Self {
         let engine = Arc::downgrade(engine);
         Self(tokio::spawn(async move {
-            // An end of the log that is not applied yet, and when it was the end.
-            let mut ahead: Option<(Instant, Lsn)> = None;
+            // An end of the log that is not applied yet, when it was the end, and its age then.
+            let mut ahead: Option<(Instant, Lsn, Duration)> = None;
             while let Some(engine) = engine.upgrade() {
                 let Some(standby) = &engine.standby else { return };
                 let asked = Instant::now();
                 let (name, applied_lsn) = (engine.config.name.clone(), engine.positions.durable());
-                let lag = standby.lag.delay(ahead.map(|(since, _)| since));
+                let lag = standby.lag.delay(ahead.map(|(since, ..)| since));
                 let report = StatusCaller::Replica(ReplicaReport { name, applied_lsn, lag });
+                let backup_age = log.backup_age(engine.config.branch).unwrap_or_default();
                 let answer = log.status_for(engine.config.branch, &report);
                 if let Ok(Ok(status)) = timeout(ANSWER_WITHIN, answer).await {
                     standby.lag.heard(status.durable_lsn);
-                    ahead.get_or_insert((asked, status.durable_lsn));
+                    ahead.get_or_insert((asked, status.durable_lsn, backup_age));
                 }
-                while let Some((at, end)) = ahead {
+                while let Some((at, end, backup_age)) = ahead {
                     if standby.has_read(end) {
+                        standby.lag.set_backup_age(backup_age);
                         standby.lag.reached(at);
                         ahead = None;
                     } else if asked.elapsed() < REPORT_EVERY {

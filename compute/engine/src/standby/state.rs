@@ -17,7 +17,7 @@ pub(crate) struct Standby {
     pub(super) fed: AtomicU64,
     pub(crate) lag: Lag,
     /// Time of the last applied commit, microseconds since 1970; 0 before the first one.
-    pub(super) last_commit_us: AtomicU64,
+    pub(crate) last_commit_us: AtomicU64,
 }
 
 impl Standby {
