@@ -44,6 +44,7 @@
 //! - Damage stops no work. A block without an intact copy becomes a *hole*, a range of pages and LSNs that rewrites
 //!   preserve (`storage/src/layer/hole.rs`). A page in a hole is not served until a later record initializes it.
 //! - A secondary writes nothing to the object store and does not hold back trimming. Either copy may answer any read.
+//! - A regional standby's shards are secondaries whose manifests come from backups (`pageserver/src/shard/backup_pages.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -1,5 +1,6 @@
 //! One shard being served: its view, its manifest, and what readers and background tasks share.
 
+pub mod backup_pages;
 pub mod branch_history;
 pub mod error;
 pub mod owner;
