@@ -50,6 +50,8 @@ const DELETE_FOR: Duration = Duration::from_secs(60);
 const DELETIONS_END_WITHIN: Duration = Duration::from_secs(75);
 /// Entries of [`Catalog::deleters`] that are seen unchanged for this long are of collections that failed.
 const DELETERS_GONE_AFTER: Duration = Duration::from_secs(120);
+/// Descriptors that a garbage collection reads at a time. The next continuous backup waits for it.
+const DESCRIPTORS_AT_ONCE: usize = 16;
 /// Between two looks at the catalog while objects are deleted.
 const DELETERS_POLL: Duration = Duration::from_millis(500);
 
@@ -420,11 +422,13 @@ impl BackupStore {
         backups: &[BackupRecord],
         keys: &mut HashSet<String>,
     ) -> Result<(), BackupError> {
-        for record in backups {
-            keys.remove(&descriptor_key(record.id));
-            let (descriptor, chunks) = self.descriptor(catalog, record).await?;
-            for key in descriptor.objects.into_iter().map(|object| object.key).chain(chunks) {
-                keys.remove(&key);
+        for records in backups.chunks(DESCRIPTORS_AT_ONCE) {
+            let reads = records.iter().map(|record| self.descriptor(catalog, record)).collect();
+            for (record, (descriptor, chunks)) in records.iter().zip(concurrently(DESCRIPTORS_AT_ONCE, reads).await?) {
+                keys.remove(&descriptor_key(record.id));
+                for key in descriptor.objects.into_iter().map(|object| object.key).chain(chunks) {
+                    keys.remove(&key);
+                }
             }
         }
         Ok(())

@@ -23,6 +23,7 @@
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
+//! - Beside continuous backups, a backup also has the log since the one before, so that a regional standby (`region`) meets no gap.
 //! - Damage outside a shard is a `alluvium_storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
 //!   the metadata map, and the cluster's monitor turns reports into events and problems.
 
@@ -33,9 +34,11 @@ mod descriptor;
 mod error;
 mod image;
 mod install;
+mod layers;
 mod log_source;
 mod memory_metadata;
 mod record;
+pub mod region;
 mod restore;
 mod scrub;
 mod service;

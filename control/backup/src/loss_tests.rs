@@ -89,6 +89,39 @@ async fn restore(target: &Stores, source: Source) -> Result<Summary, BackupError
     Restore::plan(target.clone(), source).await?.run(RENEWAL, &Progress::default()).await
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_continuous_backup_does_not_wait_for_new_layers() {
+    let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
+    let mut writer = BackupWriter::new(source.clone(), backups.clone(), Duration::from_secs(1));
+    let layer_of = async |writer: &mut BackupWriter, kind| {
+        let id = writer.run(kind, 0, &Progress::default()).await.unwrap().id;
+        verify_objects(&backups, Some(id), &Progress::default()).await.unwrap();
+        backups.open(Some(id), false).await.unwrap().1.image.layers()[0].name.sequence
+    };
+    assert_eq!(layer_of(&mut writer, BackupKind::Continuous).await, 1);
+    set_layer(&source.objects, 2).await;
+    assert_eq!(layer_of(&mut writer, BackupKind::Continuous).await, 1);
+    while !writer.has_new_layers() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(layer_of(&mut writer, BackupKind::Continuous).await, 2);
+    set_layer(&source.objects, 3).await;
+    assert_eq!(layer_of(&mut writer, BackupKind::OnDemand).await, 3);
+
+    // Earlier manifests stand in for a bounded amount of log, which the archive must have.
+    let earlier = backups.open(None, false).await.unwrap().1.image;
+    let most = crate::layers::MAX_DEFERRED_BYTES;
+    for (bytes, begin, stands_in) in [(most, END, true), (most + 1, END, false), (most, END.advance(1), false)] {
+        let (mut fresh, end) = (earlier.clone(), END.advance(bytes));
+        fresh.point.state.streams.entry(MAIN_BRANCH).or_default().end_lsn = end;
+        let range =
+            alluvium_logstore::archive::ArchivedRange { archive: alluvium_logstore::archive::ArchiveId(1), begin, end };
+        fresh.point.ranges.insert(MAIN_BRANCH, range);
+        fresh.manifests[0].durable_lsn = end;
+        assert_eq!(crate::layers::can_stand_in(&earlier, &fresh).await, Ok(stands_in), "{bytes} bytes from {begin}");
+    }
+}
+
 #[tokio::test]
 async fn the_loser_of_two_restores_does_not_fence_the_winner() {
     let target = database(&[]).await;

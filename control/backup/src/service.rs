@@ -306,7 +306,9 @@ impl Service {
             sleep(if is_failing { RETRY_AFTER } else { FOLLOW_EVERY }).await;
             let Ok(Some(point)) = RecoveryPointRecord::read(&*self.metadata).await else { continue };
             let seen_at = Instant::now();
-            if point.index == 0 || copied == Some(point.index) {
+            let writer = self.backups.as_ref().and_then(|(_, writer)| writer.try_lock().ok());
+            let has_new_layers = writer.is_some_and(|writer| writer.has_new_layers());
+            if point.index == 0 || (copied == Some(point.index) && !has_new_layers) {
                 current_at = seen_at;
             } else if let Ok(job) = self.begin(JobKind::Backup(kind), None) {
                 let mut backing_up = std::pin::pin!(self.back_up(kind, &job));

@@ -28,7 +28,7 @@ fn point() -> RecoveryPoint {
     }
 }
 
-fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
+pub(crate) fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
     let branches = Vec::new();
     BackupRecord {
         id,

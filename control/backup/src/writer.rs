@@ -2,30 +2,35 @@
 //!
 //! The cluster is not asked to keep anything. When compaction deletes a layer before it is copied, the backup goes on with a newer
 //! image, and keeps what it has copied. The oldest layers are copied first, so each round has less to do than the one before.
+//!
+//! A continuous backup does not wait for new layers: it takes the manifests of the backup before and more log, while they are copied
+//! in the background. So a compaction does not delay the backup of commits.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::damage::DAMAGED;
 use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{
-    ArchivedRange, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key,
-    request_repair,
+    ArchivedRange, Lineage, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece,
+    piece_key, request_repair,
 };
 use alluvium_logstore::client::MetadataClient;
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, ObjectStore};
 use alluvium_storage::{BranchId, Lsn};
 use metrics::counter;
 use tokio::time::Instant;
 
 use crate::catalog::{BackupStore, Catalog, MORE_SUSPECTS};
-use crate::copy::{COPIES, Expected, Progress, concurrently};
+use crate::copy::Progress;
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
 use crate::image::{Image, KnownManifests, Reading};
+use crate::layers::{self, BackgroundCopy, Copied, can_stand_in};
 use crate::log_source::range_with;
 use crate::record::{BackupKind, BackupRecord};
 use crate::scrub::publish;
@@ -40,6 +45,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a restore
 /// from a backup that has just been replaced has at least this long.
 const COLLECT_EVERY: Duration = Duration::from_secs(600);
+/// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
+const MAX_BRIDGE_BYTES: u64 = 1 << 30;
 
 /// The objects that the store of backups is known to have.
 #[derive(Default)]
@@ -52,6 +59,10 @@ struct Inventory {
     others: HashSet<String>,
     /// The chunks of the newest descriptor.
     chunks: HashSet<String>,
+    /// The lineage of the newest backup, and the ends of its streams.
+    ends: (Lineage, BTreeMap<BranchId, Lsn>),
+    /// Layers for a later backup.
+    copying: Option<BackgroundCopy>,
     /// `known` was emptied for [`MORE_SUSPECTS`], and no backup has completed since.
     is_rechecking: bool,
 }
@@ -64,6 +75,8 @@ pub struct BackupWriter {
     retention: Duration,
     inventory: Option<Inventory>,
     manifests: KnownManifests,
+    /// The newest image whose layers have all been copied, unless it was cut back to its point.
+    base: Option<Image>,
     /// The last garbage collection, and the unneeded objects that it left.
     collected: Option<(Instant, HashSet<String>)>,
     /// The damage that has failed the backups since the last complete one. It has one event.
@@ -81,6 +94,7 @@ impl BackupWriter {
             retention,
             inventory: None,
             manifests,
+            base: None,
             collected: None,
             reported: None,
         }
@@ -100,6 +114,14 @@ impl BackupWriter {
                 "the source has no object {RECOVERY_OBJECT:?}: it holds no database, or its log is not archived there"
             ))),
         }
+    }
+
+    /// Whether layers have been copied in the background, which the next backup would use in place of log.
+    pub fn has_new_layers(&self) -> bool {
+        self.inventory
+            .as_ref()
+            .and_then(|inventory| inventory.copying.as_ref())
+            .is_some_and(BackgroundCopy::is_finished)
     }
 
     /// Makes a backup of the source's newest recovery point. Only objects that the store lacks are copied.
@@ -128,6 +150,8 @@ impl BackupWriter {
                 }
                 Ok(None) => {}
                 Err(BackupError::Damaged(reason)) => {
+                    // The log that goes with it may be the cause.
+                    self.base = None;
                     repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
                     if repeated >= ROUNDS_UNTIL_LOST {
                         self.report_failure(&reason, now_us).await;
@@ -181,7 +205,7 @@ impl BackupWriter {
                 "the source database differs from that of the existing backups".to_owned(),
             ));
         }
-        let (mut image, _) =
+        let (mut image, ahead) =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)
                 .await?;
         let inventory = self.inventory.as_mut().expect("taken above");
@@ -204,12 +228,27 @@ impl BackupWriter {
             inventory,
             copied_bytes,
         };
+        let mut is_rewound = !ahead.is_empty();
+        if kind == BackupKind::Continuous
+            && let Some(manifests) = copier.defer_layers(&mut self.base, &image, is_rewound).await?
+        {
+            (image.manifests, is_rewound) = (manifests, false);
+        } else if copier.missing(&image).is_empty() {
+            // Its image is older than this one.
+            copier.inventory.copying = None;
+        }
         // The log first: the archive drops it soon.
         let mut objects = Vec::new();
         image.point.ranges.clear();
-        for (stream, from, end) in image.tails().await?.into_iter().filter(|(_, from, end)| from < end) {
-            let range = range_with(&point, stream, from)?;
-            image.point.ranges.insert(stream, copier.copy_pieces(stream, range, (from, end), &mut objects).await?);
+        let is_followed = catalog.backups.iter().any(|record| record.kind == BackupKind::Continuous);
+        for (stream, mut from, end) in image.tails().await? {
+            if is_followed {
+                from = copier.bridge(&point, stream, from).await?;
+            }
+            if from < end {
+                let range = range_with(&point, stream, from)?;
+                image.point.ranges.insert(stream, copier.copy_pieces(stream, range, (from, end), &mut objects).await?);
+            }
         }
         objects.extend(copier.copy_layers(&image, progress).await?);
         let branches = image.snapshot().await?.branches.into_values().filter(|record| record.is_live());
@@ -250,6 +289,8 @@ impl BackupWriter {
             self.backups.objects().delete(&key).await?;
         }
         copier.inventory.is_rechecking = false;
+        copier.inventory.ends = ends_of(&point);
+        self.base = (!is_rewound).then_some(descriptor.image);
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
         Ok(is_listed.then_some(record))
@@ -271,6 +312,10 @@ impl BackupWriter {
     }
 }
 
+fn ends_of(point: &RecoveryPoint) -> (Lineage, BTreeMap<BranchId, Lsn>) {
+    (point.lineage, point.state.streams.iter().map(|(stream, found)| (*stream, found.end_lsn)).collect())
+}
+
 /// An object of the newest backup that has gone missing, or was damaged, is not in the inventory, so it is copied again.
 async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inventory, BackupError> {
     let mut inventory = Inventory { deletions: catalog.deletions, ..Inventory::default() };
@@ -281,7 +326,7 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
         None => Vec::new(),
         Some(newest) => match backups.descriptor(catalog, newest).await {
             Ok((descriptor, chunks)) => {
-                inventory.chunks = chunks;
+                (inventory.chunks, inventory.ends) = (chunks, ends_of(&descriptor.image.point));
                 descriptor.objects
             }
             // A damaged backup must not prevent the next one.
@@ -338,6 +383,24 @@ impl Copier<'_> {
         Ok(piece)
     }
 
+    /// Copies the log between the end of the backup before and `from`, which layers already hold, and returns where the backup's log
+    /// begins. A regional standby that lacks it must drop its sessions and its cache. A restore does not need it, so it fails no backup.
+    async fn bridge(&mut self, point: &RecoveryPoint, stream: BranchId, from: Lsn) -> Result<Lsn, BackupError> {
+        let (lineage, ends) = &self.inventory.ends;
+        let before = ends.get(&stream).copied().unwrap_or(Lsn::ZERO);
+        let is_wanted = *lineage == point.lineage && before < from && from.since(before) <= MAX_BRIDGE_BYTES;
+        let Some(range) = range_with(point, stream, before).ok().filter(|_| is_wanted) else { return Ok(from) };
+        // The archive may have dropped these pieces, which is no damage.
+        let log = self.log.take();
+        let copied = self.copy_pieces(stream, range, (before, from), &mut Vec::new()).await;
+        self.log = log;
+        match copied {
+            Ok(_) => Ok(before),
+            Err(BackupError::Damaged(_)) => Ok(from),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Adds the pieces that hold a stream from `from` to `end` to `objects`, and returns their range.
     async fn copy_pieces(
         &mut self,
@@ -376,29 +439,58 @@ impl Copier<'_> {
         Ok(copied)
     }
 
-    /// Copies the layers of an image. One that is missing does not keep the others from being copied.
-    async fn copy_layers(&mut self, image: &Image, progress: &Progress) -> Result<Vec<StoredObject>, BackupError> {
-        let layers = image.layers();
-        let wanted: Vec<_> = layers.iter().filter(|layer| !self.inventory.known.contains_key(&layer.key())).collect();
-        progress.expect(wanted.iter().map(|layer| layer.size_bytes).sum());
-        let (source, target) = (&self.source.objects, self.backups.objects());
-        let mut copies = Vec::new();
-        for layer in wanted {
-            let is_there = self.inventory.others.contains(&layer.key());
-            copies.push(async move {
-                if is_there
-                    && let Ok(object) = copy_layer(layer, None, target, progress).await
-                    // A damaged copy is kept if the source is damaged too: together they may have every block.
-                    && (!object.is_damaged
-                        || (object.expected().find(source).await.is_ok() && find_fault(source, layer).await?.is_some()))
-                {
-                    return Ok((Ok(object), false));
-                }
-                Ok((copy_layer(layer, Some(source), target, progress).await, true))
-            });
+    /// The layers of an image that are not in the inventory, each with whether the store may have it nevertheless.
+    fn missing(&self, image: &Image) -> Vec<(LayerDescriptor, bool)> {
+        let missing = image.layers().into_iter().filter(|layer| !self.inventory.known.contains_key(&layer.key()));
+        missing.map(|layer| (layer.clone(), self.inventory.others.contains(&layer.key()))).collect()
+    }
+
+    /// The manifests of `base`, if a backup of `fresh` can use them instead of waiting for new layers. Those are then copied in the
+    /// background, unless `is_rewound`: a manifest that was cut back to its point fits no later one.
+    async fn defer_layers(
+        &mut self,
+        base: &mut Option<Image>,
+        fresh: &Image,
+        is_rewound: bool,
+    ) -> Result<Option<Vec<Manifest>>, BackupError> {
+        if self.inventory.copying.as_ref().is_some_and(BackgroundCopy::is_finished) {
+            *base = self.finish_background_copy().await;
         }
+        let missing = self.missing(fresh);
+        let Some(base) = base.as_ref().filter(|base| !missing.is_empty() && self.missing(base).is_empty()) else {
+            return Ok(None);
+        };
+        if !can_stand_in(base, fresh).await? {
+            return Ok(None);
+        }
+        if !is_rewound && self.inventory.copying.is_none() {
+            let stores = (self.source.objects.clone(), self.backups.objects().clone());
+            self.inventory.copying = Some(BackgroundCopy::start(fresh.clone(), missing, stores));
+        }
+        Ok(Some(base.manifests.clone()))
+    }
+
+    /// Waits for the background copy, and returns its image if all layers were copied. The next backup meets a failure again itself.
+    async fn finish_background_copy(&mut self) -> Option<Image> {
+        let (image, copied) = self.inventory.copying.take()?.finish().await;
+        self.note_layers(copied.ok()?).await.ok().map(|()| image)
+    }
+
+    /// Copies the layers of an image.
+    async fn copy_layers(&mut self, image: &Image, progress: &Progress) -> Result<Vec<StoredObject>, BackupError> {
+        if !self.missing(image).is_empty() {
+            self.finish_background_copy().await;
+        }
+        let copied =
+            layers::copy(&self.missing(image), (&self.source.objects, self.backups.objects()), progress).await?;
+        self.note_layers(copied).await?;
+        Ok(image.layers().iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect())
+    }
+
+    /// Adds copies to the inventory, and returns the first failure among them.
+    async fn note_layers(&mut self, copied: Copied) -> Result<(), BackupError> {
         let mut failure = None;
-        for (outcome, is_copied) in concurrently(COPIES, copies).await? {
+        for (outcome, is_copied) in copied {
             match outcome {
                 Ok(object) => {
                     if let Some(log) = self.log.filter(|_| object.is_damaged) {
@@ -412,42 +504,6 @@ impl Copier<'_> {
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
-        match failure {
-            Some(error) => Err(error),
-            None => Ok(layers.iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect()),
-        }
+        failure.map_or(Ok(()), Err)
     }
-}
-
-/// The first damage of a store's copy of a layer.
-async fn find_fault(store: &ObjectStore, layer: &LayerDescriptor) -> Result<Option<String>, BackupError> {
-    match LayerReader::new(store.clone(), LayerCache::new(0, 0)).inspect(layer).await {
-        Ok(inspection) => Ok(inspection.fault),
-        Err(LayerError::Object(error)) => Err(error.into()),
-        Err(error) => Err(BackupError::Refused(error.to_string())),
-    }
-}
-
-/// Copies a layer from `source`, or takes the copy that `target` has, and checks that copy against the layer's own checksums.
-/// A damaged layer is kept: its other blocks are still needed for a restore.
-async fn copy_layer(
-    layer: &LayerDescriptor,
-    source: Option<&ObjectStore>,
-    target: &ObjectStore,
-    progress: &Progress,
-) -> Result<StoredObject, BackupError> {
-    let (key, size_bytes) = (layer.key(), layer.size_bytes);
-    let expected = Expected { key: &key, size_bytes, crc: None };
-    let crc = expected.copy(source.unwrap_or(target), source.and(Some(target)), progress).await?;
-    let fault = find_fault(target, layer).await?;
-    if let Some(fault) = fault.as_ref().filter(|_| source.is_some()) {
-        counter!("alluvium_backup_damaged_layers_total").increment(1);
-        tracing::warn!(
-            key,
-            fault,
-            "the backup found a damaged data file; run `alluvium ctl repair --scrub` so that a later \
-             backup can copy it"
-        );
-    }
-    Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some() })
 }

@@ -208,6 +208,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "lost_branches",
         "fenced",
         "pages_compared",
+        "standby_pages",
+        "standby_gaps",
     ];
     let of_faults = [
         "events",

@@ -88,7 +88,7 @@ fn restores_hold() {
     let seeds = std::env::var("ALLUVIUM_SIM_RESTORES").unwrap_or_else(|_| "12".to_owned());
     let (holds, report, failures) = simulate(&["--restore", "--seeds", &seeds, "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
-    for done in ["from_archive", "from_backup", "interrupted", "rewound", "fenced", "pages_compared"] {
+    for done in ["from_archive", "from_backup", "interrupted", "rewound", "fenced", "pages_compared", "standby_pages"] {
         assert!(!report.contains(&format!(" 0 {done}")), "{report}");
     }
 }

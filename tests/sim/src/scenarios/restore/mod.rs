@@ -3,7 +3,7 @@
 //! ```text
 //!   cluster ──► disaster ──► restore, killed and repeated ──► new cluster, which writes on ──► all pages are checked ──► next disaster
 //!      │          └ the old cluster is killed, or runs on, or wakes up later, with or without its archiver
-//!      └ continuous backup to a second store, killed now and then
+//!      └ continuous backup to a second store, killed now and then ──► a regional standby, whose log and pages are checked
 //! ```
 //!
 //! Checked: the restored log is a prefix of what was sent; it has everything that was acknowledged before the time that the restore
@@ -11,6 +11,7 @@
 //! replay of the log, whatever the old cluster does meanwhile.
 
 pub(crate) mod cluster;
+mod standby;
 pub(crate) mod store;
 
 use std::sync::atomic::Ordering;
@@ -55,6 +56,10 @@ pub struct Restores {
     /// Old clusters that ran after a restore, and stopped.
     pub fenced: u64,
     pub pages_compared: u64,
+    /// Pages of regional standbys that were compared.
+    pub standby_pages: u64,
+    /// Gaps in the log of a regional standby.
+    pub standby_gaps: u64,
 }
 
 /// The seed's randomness.
@@ -121,6 +126,16 @@ async fn simulate(dice: Dice) -> Restores {
             let (gate, report) = (cluster.shared.gate.clone(), report.clone());
             tokio::spawn(back_up(dice.clone(), (bucket.clone(), second.clone()), gate, report))
         });
+        let shown = Arc::new(Mutex::new(None));
+        let standby = uses_backup.then(|| {
+            tokio::spawn(standby::follow(
+                dice.clone(),
+                second.clone(),
+                cluster.shared.clone(),
+                shown.clone(),
+                report.clone(),
+            ))
+        });
         bucket.rotate_meanwhile(&dice);
         second.rotate_meanwhile(&dice);
         sleep(dice.between(6_000, 16_000)).await;
@@ -163,6 +178,10 @@ async fn simulate(dice: Dice) -> Restores {
         } else {
             assert!(starting_state(&plain(&bucket), 1).await.is_err(), "an empty log begins beside a database");
         }
+        if let Some(standby) = standby {
+            standby.abort();
+            assert!(!standby.await.is_err_and(|error| error.is_panic()), "a check of the regional standby has failed");
+        }
         let summary = restore(&dice, &bucket, &source, &report).await;
         tracing::info!(?summary, "restored");
         let promised_us = match way {
@@ -171,6 +190,11 @@ async fn simulate(dice: Dice) -> Restores {
             Way::PromoteBackup | Way::CopyBackup => summary.time_us,
         };
         let (restored, _) = RecoveryObject::read(&plain(&bucket)).await.expect("a store").expect("a restored one");
+        if let Some((branch, end)) = *shown.lock()
+            && summary.branches.iter().any(|restored| restored.branch == branch)
+        {
+            assert!(end <= restored.point.state.end(branch), "the regional standby has shown commits that are lost");
+        }
         let mut ledger = old.ledger.lock().clone();
         keep_prefix(&mut ledger, &summary, |branch| restored.point.state.end(branch), promised_us);
         {
@@ -226,7 +250,7 @@ async fn back_up(dice: Dice, (from, to): (Bucket, Bucket), gate: Gate, report: A
         let source = Stores::single(from.client(&dice, &gate, budget.clone()));
         let backups = BackupStore::new(to.client(&dice, &gate, budget.clone()), dice.next());
         let mut writer = BackupWriter::new(source, backups, Duration::from_secs(3_600));
-        for _ in 0..dice.between(1, 4) {
+        for _ in 0..dice.between(1, 8) {
             sleep(dice.between(100, 2_000)).await;
             match writer.run(BackupKind::Continuous, now_us(), &Progress::default()).await {
                 // Refused: before the first recovery point, and after the second store has been promoted.

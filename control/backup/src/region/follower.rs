@@ -1,0 +1,290 @@
+//! [`Follower`]: polls the catalog, and shows each new backup to the pages, the log and the metadata map of a regional standby.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_logstore::archive::Lineage;
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::PageServerConfig;
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::shard::backup_pages::BackupPages;
+use alluvium_storage::BranchId;
+use metrics::{counter, gauge};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::log::{BackupLog, Pieces, SILENT_AFTER};
+use super::metadata::BackupMetadata;
+use crate::catalog::BackupStore;
+use crate::descriptor::descriptor_key;
+use crate::error::BackupError;
+
+/// Between two reads of the catalog.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// Between two looks at the replay of the first backup.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+const PUBLISH_EVERY: Duration = Duration::from_millis(500);
+
+/// The state of a regional standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FollowerState {
+    /// No backup has been read yet.
+    Starting,
+    /// It shows the newest backup, or is replaying it.
+    Following,
+    /// It shows an earlier state, and keeps trying to go on.
+    Stalled,
+    /// The store has become that of a cluster. The last state is shown until the process stops.
+    Promoted,
+}
+
+impl FollowerState {
+    const ALL: [FollowerState; 4] = [Self::Starting, Self::Following, Self::Stalled, Self::Promoted];
+
+    /// Its name in metrics and in the status.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Following => "following",
+            Self::Stalled => "stalled",
+            Self::Promoted => "promoted",
+        }
+    }
+}
+
+/// The progress of a regional standby.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowerStatus {
+    /// Its state.
+    pub state: FollowerState,
+    /// The reason why it is not following.
+    pub problem: Option<String>,
+    /// The newest backup that has been read.
+    pub backup: Option<u64>,
+    /// The commits that were acknowledged before this time have been replayed, in microseconds since 1970 UTC.
+    pub recovery_us: Option<u64>,
+    /// The time since then. It also grows while the first region is idle, which makes no backups.
+    pub lag: Option<Duration>,
+    /// Log of the newest backup that has not been replayed.
+    pub replay_bytes: u64,
+}
+
+/// The backup that is shown.
+#[derive(Clone, Copy)]
+struct Shown {
+    id: u64,
+    lineage: Lineage,
+    /// The index of its recovery point.
+    index: u64,
+    branch: BranchId,
+}
+
+#[derive(Default)]
+struct State {
+    shown: Option<Shown>,
+    /// The reason why the last poll failed.
+    failure: Option<String>,
+    is_promoted: bool,
+}
+
+/// The reason why a poll has shown no backup.
+enum Trouble {
+    /// It may pass.
+    Stalled(BackupError),
+    Promoted,
+    /// The backups no longer continue the state that is shown.
+    Diverged(String),
+}
+
+impl From<BackupError> for Trouble {
+    fn from(error: BackupError) -> Trouble {
+        Trouble::Stalled(error)
+    }
+}
+
+const PROMOTED: &str =
+    "the backup store has been promoted, and holds no backups any more: connect to the cluster that runs on it";
+
+/// See the module. It serves one branch.
+pub struct Follower {
+    backups: BackupStore,
+    /// The branch's name or number.
+    branch: String,
+    pieces: Arc<Pieces>,
+    pages: Arc<BackupPages>,
+    metadata: Arc<BackupMetadata>,
+    state: Mutex<State>,
+}
+
+impl Follower {
+    /// Asks the store nothing yet. `config` has the limits of the caches, those of the buffers of all shards together, and the clock.
+    pub fn new(backups: BackupStore, branch: &str, config: PageServerConfig) -> Follower {
+        let pieces = Arc::new(Pieces::new(backups.objects().clone(), config.clock.clone()));
+        let log = Arc::new(BackupLog { pieces: pieces.clone(), pages: None });
+        let pages = Arc::new(BackupPages::new(config, backups.objects().clone(), log));
+        Follower {
+            backups,
+            branch: branch.to_owned(),
+            pieces,
+            pages,
+            metadata: Arc::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// The log, the metadata map and the pages for a read replica. They refuse every change.
+    pub fn clients(&self) -> (Arc<dyn LogClient>, Arc<dyn MetadataClient>, Arc<dyn PageClient>) {
+        let log = BackupLog { pieces: self.pieces.clone(), pages: Some(self.pages.clone()) };
+        (Arc::new(log), self.metadata.clone(), self.pages.clone())
+    }
+
+    /// Follows the backups, through outages of the store and before the first backup exists. Resolves with the reason to stop the
+    /// process: the lineage has changed, or the store cannot be served at all.
+    pub async fn run(&self) -> String {
+        tokio::select! {
+            biased;
+            reason = self.follow() => reason,
+            () = self.publish() => unreachable!("metrics are published without end"),
+        }
+    }
+
+    /// Resolves once the first backup has been replayed, or as much of it as can be.
+    pub async fn started(&self) {
+        loop {
+            let status = self.status();
+            if status.backup.is_some() && (status.replay_bytes == 0 || status.problem.is_some()) {
+                return;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Its progress now.
+    pub fn status(&self) -> FollowerStatus {
+        let (shown, failure, is_promoted) = {
+            let state = self.state.lock();
+            (state.shown, state.failure.clone(), state.is_promoted)
+        };
+        let Some(shown) = shown else {
+            let (state, problem) = (FollowerState::Starting, failure);
+            return FollowerStatus { state, problem, backup: None, recovery_us: None, lag: None, replay_bytes: 0 };
+        };
+        let (replay_bytes, recovery_us) = self.pieces.progress(&self.pages, shown.branch);
+        let is_silent = self.pieces.checked_at.lock().is_some_and(|at| at.elapsed() >= SILENT_AFTER);
+        let is_full = replay_bytes > 0 && self.pages.is_full();
+        let problem = failure
+            .or_else(|| is_silent.then(|| "the backup store does not answer".to_owned()))
+            .or_else(|| self.pieces.failure.lock().clone())
+            .or_else(|| is_full.then(|| "the WAL that the backup's layers lack exceeds --replay-buffer".to_owned()));
+        let state = match (is_promoted, &problem) {
+            (true, _) => FollowerState::Promoted,
+            (_, Some(_)) => FollowerState::Stalled,
+            _ => FollowerState::Following,
+        };
+        let recovery_us = Some(recovery_us).filter(|time_us| *time_us > 0);
+        let lag = recovery_us.map(|time_us| self.pieces.age_of(time_us));
+        FollowerStatus { state, problem, backup: Some(shown.id), recovery_us, lag, replay_bytes }
+    }
+
+    async fn follow(&self) -> String {
+        let failures = counter!("alluvium_standby_failures_total");
+        failures.increment(0);
+        loop {
+            let outcome = self.poll().await;
+            let is_first = self.state.lock().shown.is_none();
+            let failure = match outcome {
+                Ok(()) => None,
+                Err(Trouble::Diverged(reason)) => return reason,
+                Err(Trouble::Promoted) if is_first => return PROMOTED.to_owned(),
+                Err(Trouble::Promoted) => break,
+                // A wrong key, a missing permission or branch, or backups of a later release.
+                Err(Trouble::Stalled(BackupError::Refused(reason))) if is_first => return reason,
+                Err(Trouble::Stalled(error)) => Some(error.to_string()),
+            };
+            let before = std::mem::replace(&mut self.state.lock().failure, failure.clone());
+            match (&failure, before) {
+                (Some(reason), None) => tracing::warn!(reason, "cannot follow the backups; retrying"),
+                (None, Some(_)) => tracing::info!("following the backups"),
+                _ => {}
+            }
+            failures.increment(u64::from(failure.is_some()));
+            sleep(POLL_EVERY).await;
+        }
+        tracing::warn!("{PROMOTED}");
+        {
+            let mut state = self.state.lock();
+            (state.is_promoted, state.failure) = (true, Some(PROMOTED.to_owned()));
+        }
+        std::future::pending().await
+    }
+
+    /// Shows the newest backup, unless it is shown already.
+    async fn poll(&self) -> Result<(), Trouble> {
+        let none = || BackupError::NotFound("the store has no complete backup".to_owned());
+        let (catalog, _) = self.backups.read().await?.ok_or_else(none)?;
+        let (shown, read_at) = (self.state.lock().shown, Instant::now());
+        if catalog.is_closed {
+            return Err(Trouble::Promoted);
+        }
+        if shown.is_some_and(|shown| shown.lineage.log != catalog.log) {
+            return Err(diverged("the store now holds the backups of another database"));
+        }
+        let record = catalog.backups.last().ok_or_else(none)?;
+        if shown.is_none_or(|shown| shown.id != record.id) {
+            let (descriptor, _) = self.backups.descriptor(&catalog, record).await?;
+            let (image, lineage) = (&descriptor.image, descriptor.image.point.lineage);
+            if shown.is_some_and(|shown| shown.lineage != lineage) {
+                return Err(diverged(&format!("the database was restored as timeline {}", lineage.timeline)));
+            }
+            // Its layers may be gone, and a promotion would not keep what has been shown.
+            if let Some(shown) = shown.filter(|shown| image.point.state.index < shown.index) {
+                let reason = format!("the newest backup is older than backup {}, which is shown", shown.id);
+                return Err(BackupError::NotFound(reason).into());
+            }
+            let snapshot = image.snapshot().await?;
+            let history = snapshot.branch(&self.branch).and_then(|found| snapshot.branch_history(found.branch));
+            let history = history
+                .ok_or_else(|| BackupError::Refused(format!("backup {} has no branch {:?}", record.id, self.branch)))?;
+            let branch = history.branch();
+            let manifests: Vec<_> =
+                image.manifests.iter().filter(|manifest| manifest.branch == branch).cloned().collect();
+            let layout = snapshot.branches[&branch].layout;
+            if !manifests.iter().map(|found| (found.shard, found.layout)).eq(layout.ids().map(|shard| (shard, layout)))
+            {
+                let reason = format!("it lacks shards of branch {:?}", self.branch);
+                return Err(BackupError::damaged(&descriptor_key(record.id), reason).into());
+            }
+            if let Some(shown) = shown {
+                // Notes the time of the backup before, if that has been replayed.
+                self.pieces.progress(&self.pages, shown.branch);
+            }
+            self.pages.show(&history, manifests).await;
+            self.pieces.show(&descriptor);
+            self.metadata.show(&image.point);
+            self.state.lock().shown = Some(Shown { id: record.id, lineage, index: image.point.state.index, branch });
+        }
+        *self.pieces.checked_at.lock() = Some(read_at);
+        Ok(())
+    }
+
+    async fn publish(&self) {
+        loop {
+            let status = self.status();
+            for state in FollowerState::ALL {
+                gauge!("alluvium_standby_state", "state" => state.name())
+                    .set(f64::from(u8::from(state == status.state)));
+            }
+            gauge!("alluvium_standby_replay_bytes").set(status.replay_bytes as f64);
+            if let Some(lag) = status.lag {
+                gauge!("alluvium_standby_lag_seconds").set(lag.as_secs_f64());
+            }
+            sleep(PUBLISH_EVERY).await;
+        }
+    }
+}
+
+fn diverged(cause: &str) -> Trouble {
+    Trouble::Diverged(format!(
+        "the lineage of the backups has changed: {cause}; restart this regional standby to follow the new one"
+    ))
+}

@@ -1,0 +1,265 @@
+//! The log of a regional standby: the pieces in the store of backups, up to the end of the newest backup.
+//!
+//! Pieces form a chain, and those of a replaced backup stay for some minutes. So a reader that is behind finds pieces that the newest
+//! backup does not list. Where the chain is broken before that backup's own pieces, the log counts as trimmed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Piece, ReadError, RecoveryPoint, find_piece};
+use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
+use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver::shard::backup_pages::BackupPages;
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::{BoxStream, StreamExt, try_unfold};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::metadata::read_only;
+use crate::descriptor::Descriptor;
+
+/// Bytes of the pieces that were read last. The shards and the replica read the same ones, at nearly the same time.
+pub(super) const CACHE_BYTES: u64 = 32 << 20;
+/// The pause of a reader after a piece could not be read.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Between two looks of the replica at the shards, while they replay a backup.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// A catalog that was last read this long ago counts as unreachable.
+pub(super) const SILENT_AFTER: Duration = Duration::from_secs(5);
+
+/// The streams of the newest backup.
+#[derive(Default)]
+struct Streams {
+    point: RecoveryPoint,
+    /// The starts of its pieces.
+    starts: BTreeSet<(BranchId, Lsn)>,
+    /// The archive of each stream that has had pieces. A backup whose layers reach its end names none.
+    archives: BTreeMap<BranchId, ArchiveId>,
+}
+
+impl Streams {
+    /// The position from which the backup holds a stream.
+    fn first(&self, stream: BranchId) -> Lsn {
+        self.point.ranges.get(&stream).map_or(self.point.state.end(stream), |range| range.begin)
+    }
+}
+
+/// The state that all readers of the log share.
+pub(super) struct Pieces {
+    store: ObjectStore,
+    clock: WallClock,
+    streams: watch::Sender<Arc<Streams>>,
+    /// Oldest first. It is held during a download, so that a piece is downloaded once.
+    pub(super) cache: tokio::sync::Mutex<VecDeque<Arc<Piece>>>,
+    /// The recovery time of the newest backup that the shards have replayed, in microseconds since 1970 UTC.
+    replayed_us: AtomicU64,
+    /// The last time at which the catalog's newest backup was the one that is shown.
+    pub(super) checked_at: Mutex<Option<Instant>>,
+    /// The reason why the last download failed.
+    pub(super) failure: Mutex<Option<String>>,
+}
+
+fn end_of(chunk: &LogChunk) -> Lsn {
+    chunk.start_lsn.advance(chunk.bytes.len() as u64)
+}
+
+impl Pieces {
+    pub(super) fn new(store: ObjectStore, clock: WallClock) -> Pieces {
+        Pieces {
+            store,
+            clock,
+            streams: watch::Sender::default(),
+            cache: Default::default(),
+            replayed_us: AtomicU64::new(0),
+            checked_at: Mutex::default(),
+            failure: Mutex::default(),
+        }
+    }
+
+    /// Lets readers go on to the ends of a backup.
+    pub(super) fn show(&self, descriptor: &Descriptor) {
+        let point = descriptor.image.point.clone();
+        let pieces = descriptor.objects.iter().filter_map(|object| object.piece);
+        let starts = pieces.map(|(stream, start, _)| (BranchId(stream), Lsn(start))).collect();
+        let mut archives = self.streams().archives.clone();
+        archives.retain(|stream, _| point.state.streams.contains_key(stream));
+        archives.extend(point.ranges.iter().map(|(stream, range)| (*stream, range.archive)));
+        self.streams.send_replace(Arc::new(Streams { point, starts, archives }));
+        *self.failure.lock() = None;
+    }
+
+    fn streams(&self) -> Arc<Streams> {
+        self.streams.borrow().clone()
+    }
+
+    /// The bytes of a branch's stream that `pages` have not replayed, and the recovery time of the newest backup that they have.
+    pub(super) fn progress(&self, pages: &BackupPages, branch: BranchId) -> (u64, u64) {
+        let point = &self.streams().point;
+        let replayed = pages.replayed(branch);
+        let behind_bytes = point.state.end(branch).0.saturating_sub(replayed.unwrap_or(Lsn::ZERO).0);
+        if replayed.is_some() && behind_bytes == 0 {
+            self.replayed_us.fetch_max(point.time_us, Ordering::AcqRel);
+        }
+        (behind_bytes, self.replayed_us.load(Ordering::Acquire))
+    }
+
+    /// The time since `time_us`, which is in microseconds since 1970 UTC.
+    pub(super) fn age_of(&self, time_us: u64) -> Duration {
+        Duration::from_micros(self.clock.now_us().saturating_sub(time_us))
+    }
+
+    /// The piece that holds `position`, which lies before the stream's end. `next`: a piece starts here.
+    async fn piece(&self, stream: BranchId, position: Lsn, next: Option<Lsn>) -> Result<Arc<Piece>, LogError> {
+        let mut cache = self.cache.lock().await;
+        let holds =
+            |piece: &&Arc<Piece>| piece.branch == stream && (piece.start_lsn()..piece.end_lsn()).contains(&position);
+        if let Some(piece) = cache.iter().find(holds) {
+            return Ok(piece.clone());
+        }
+        let streams = self.streams();
+        let first_lsn = streams.first(stream);
+        let trimmed = LogError::Trimmed { branch: stream, asked: position, first_lsn };
+        let Some(&archive) = streams.archives.get(&stream) else { return Err(trimmed) };
+        let listed =
+            streams.starts.range((stream, Lsn::ZERO)..=(stream, position)).next_back().map(|(_, start)| *start);
+        let range = ArchivedRange { archive, begin: Lsn::ZERO, end: streams.point.state.end(stream) };
+        let piece = match find_piece(&self.store, stream, &range, position, listed.or(next)).await {
+            Ok(piece) => Arc::new(piece),
+            Err(ReadError::Missing(_) | ReadError::Damaged(_)) if position < first_lsn => return Err(trimmed),
+            // A later backup has layers in its place.
+            Err(error) => {
+                drop(cache);
+                let reason = format!("cannot read the WAL of the newest backup: {error}");
+                *self.failure.lock() = Some(reason.clone());
+                sleep(PAUSE_AFTER_FAILURE).await;
+                return Err(LogError::Unavailable { reason });
+            }
+        };
+        *self.failure.lock() = None;
+        // Each group also costs its entry, and each piece its allocations.
+        let size =
+            |piece: &Arc<Piece>| piece.end_lsn().since(piece.start_lsn()) + 64 * piece.chunks.len() as u64 + (64 << 10);
+        let mut bytes = size(&piece) + cache.iter().map(size).sum::<u64>();
+        while bytes > CACHE_BYTES
+            && let Some(oldest) = cache.pop_front()
+        {
+            bytes -= size(&oldest);
+        }
+        cache.push_back(piece.clone());
+        Ok(piece)
+    }
+}
+
+/// A read-only [`LogClient`] over [`Pieces`].
+#[derive(Clone)]
+pub(super) struct BackupLog {
+    pub(super) pieces: Arc<Pieces>,
+    /// For the replica: the shards that it must not overtake.
+    pub(super) pages: Option<Arc<BackupPages>>,
+}
+
+impl BackupLog {
+    fn replayed(&self, stream: BranchId) -> Option<Lsn> {
+        self.pages.as_ref()?.replayed(stream)
+    }
+}
+
+/// A reader's place in a stream.
+struct Subscription {
+    log: BackupLog,
+    streams: watch::Receiver<Arc<Streams>>,
+    stream: BranchId,
+    position: Lsn,
+    /// The piece that was read last.
+    piece: Option<Arc<Piece>>,
+}
+
+impl Subscription {
+    /// The group that holds the position, once it may be read.
+    async fn next(&mut self) -> Result<LogChunk, LogError> {
+        let position = self.position;
+        // The sender lives in `self.log`.
+        let _ = self.streams.wait_for(|streams| position < streams.point.state.end(self.stream)).await.map(drop);
+        // Also where the log has a gap: a replica that starts again must find the shards beyond it.
+        self.wait_for_pages(position.advance(1)).await;
+        let piece = match self.piece.take() {
+            Some(piece) if position < piece.end_lsn() => piece,
+            before => self.log.pieces.piece(self.stream, position, before.map(|piece| piece.end_lsn())).await?,
+        };
+        let chunk = piece.chunks[piece.chunks.partition_point(|chunk| end_of(chunk) <= position)].clone();
+        (self.position, self.piece) = (end_of(&chunk), Some(piece));
+        self.wait_for_pages(self.position).await;
+        Ok(chunk)
+    }
+
+    async fn wait_for_pages(&self, position: Lsn) {
+        while self.log.replayed(self.stream).is_some_and(|replayed| replayed < position) {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+#[async_trait]
+impl LogClient for BackupLog {
+    async fn acquire_epoch(&self, _: BranchId) -> Result<EpochGrant, LogError> {
+        Err(read_only())
+    }
+
+    async fn append(&self, _: BranchId, _: Epoch, _: Lsn, _: Bytes) -> Result<Lsn, LogError> {
+        Err(read_only())
+    }
+
+    async fn subscribe(
+        &self,
+        stream: BranchId,
+        position: Lsn,
+    ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
+        let streams = self.pieces.streams.subscribe();
+        let subscription = Subscription { log: self.clone(), streams, stream, position, piece: None };
+        let chunks = try_unfold(subscription, |mut subscription| async move {
+            // A piece has thousands of groups, and its reader need not wait for any of them.
+            tokio::task::coop::consume_budget().await;
+            Ok(Some((subscription.next().await?, subscription)))
+        });
+        Ok(chunks.boxed())
+    }
+
+    async fn status(&self, stream: BranchId) -> Result<BranchStatus, LogError> {
+        let streams = self.pieces.streams();
+        let found = streams.point.state.streams.get(&stream).cloned().unwrap_or_default();
+        let durable_lsn = self.replayed(stream).unwrap_or(found.end_lsn);
+        let first_lsn = streams.first(stream).min(durable_lsn);
+        Ok(BranchStatus { epoch: found.epoch, first_lsn, durable_lsn, ..BranchStatus::default() })
+    }
+
+    /// The replica's report fails while the catalog is not being read, which `pg_stat_wal_receiver` then shows.
+    async fn status_for(&self, stream: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
+        let is_silent = self.pieces.checked_at.lock().is_none_or(|at| at.elapsed() >= SILENT_AFTER);
+        if is_silent && matches!(asker, StatusCaller::Replica(_)) && self.replayed(stream).is_some() {
+            return Err(LogError::Unavailable { reason: "the backups are not being followed".to_owned() });
+        }
+        self.status(stream).await
+    }
+
+    fn backup_age(&self, stream: BranchId) -> Option<Duration> {
+        Some(self.pieces.age_of(self.pieces.progress(self.pages.as_ref()?, stream).1))
+    }
+
+    async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
+        Ok(self.pieces.streams().point.state.streams.iter().map(|(stream, found)| (*stream, found.end_lsn.0)).collect())
+    }
+
+    async fn report_consumer(&self, _: BranchId, _: &str, _: Lsn) -> Result<(), LogError> {
+        Err(read_only())
+    }
+
+    async fn drop_branch(&self, _: BranchId) -> Result<(), LogError> {
+        Err(read_only())
+    }
+}

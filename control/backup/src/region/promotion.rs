@@ -1,0 +1,133 @@
+//! [`Promotion`]: fences the first region, and makes the store of backups that of a cluster.
+//!
+//! The fence is that of a restore: the first region's log stops when it next writes a recovery point, and never starts again. Its
+//! store is otherwise unchanged, so the last point can still be backed up.
+
+use std::time::Duration;
+
+use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence};
+use alluvium_storage::object::{SwapError, Versioned};
+
+use crate::Stores;
+use crate::catalog::BackupStore;
+use crate::copy::Progress;
+use crate::error::BackupError;
+use crate::install::Renewal;
+use crate::record::BackupKind;
+use crate::restore::{Restore, Source, Summary};
+use crate::writer::BackupWriter;
+
+/// Attempts to fence beside a log that still writes recovery points.
+const ATTEMPTS: usize = 8;
+/// The retention of the writer that makes the last backups. It must delete none.
+const KEEP_ALL: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// The first region's side of a promotion.
+pub struct Fencing {
+    old: Stores,
+    backups: BackupStore,
+    writer: BackupWriter,
+}
+
+impl Fencing {
+    /// Asks the stores nothing yet.
+    pub fn new(old: Stores, backups: BackupStore) -> Fencing {
+        Fencing { writer: BackupWriter::new(old.clone(), backups.clone(), KEEP_ALL), old, backups }
+    }
+
+    /// The old store's recovery object. Refused unless the backups are of its database.
+    pub(super) async fn read(&self) -> Result<(RecoveryObject, Versioned), BackupError> {
+        let missing = || BackupError::NotFound(format!("the old store has no object {RECOVERY_OBJECT:?}"));
+        let (found, version) = RecoveryObject::read(&self.old.archive).await?.ok_or_else(missing)?;
+        let catalog = self.backups.read().await?.map(|(catalog, _)| catalog.log);
+        if catalog != Some(found.point.lineage.log) || matches!(found.stage, Stage::Backup | Stage::Importing(_)) {
+            return Err(BackupError::Refused("the old store does not hold the database of these backups".to_owned()));
+        }
+        if found.stage != Stage::Live {
+            return Err(BackupError::Refused("a disaster recovery of the old store is under way".to_owned()));
+        }
+        Ok((found, version))
+    }
+
+    /// Whether the old store is fenced. Changes nothing. [`BackupError::Refused`] if it is not the source of the backups.
+    pub async fn is_fenced(&self) -> Result<bool, BackupError> {
+        self.read().await.map(|(found, _)| found.fence > found.point.lineage.timeline)
+    }
+
+    /// Fences the old store. May be repeated.
+    pub async fn fence(&self) -> Result<(), BackupError> {
+        for _ in 0..ATTEMPTS {
+            let (found, version) = self.read().await?;
+            let fence = found.point.lineage.timeline + 1;
+            if found.fence >= fence {
+                return Ok(());
+            }
+            mark_fence(&self.old.archive, fence).await?;
+            match (RecoveryObject { fence, ..found }).swap(&self.old.archive, Some(&version)).await {
+                Ok(_) => return Ok(()),
+                Err(SwapError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(BackupError::Unavailable(format!("object {RECOVERY_OBJECT:?} of the old store keeps changing")))
+    }
+
+    /// Backs up the old store's recovery point, unless the newest backup has it. `now_us` is the wall clock in microseconds since
+    /// 1970 UTC.
+    pub async fn back_up(&mut self, now_us: u64, progress: &Progress) -> Result<(), BackupError> {
+        let point = self.writer.source_point().await?;
+        let newest = self.backups.open(None, true).await?.1.image.point;
+        if (newest.lineage, newest.state.index) == (point.lineage, point.state.index) {
+            return Ok(());
+        }
+        self.writer.run(BackupKind::Continuous, now_us, progress).await.map(drop)
+    }
+}
+
+/// A promotion that has been checked and not begun.
+pub struct Promotion {
+    backups: BackupStore,
+    restore: Restore,
+}
+
+impl Promotion {
+    /// Checks the newest backup as a restore does, and changes nothing. `None` if the store has been promoted already.
+    pub async fn plan(backups: &BackupStore) -> Result<Option<Promotion>, BackupError> {
+        let stage = RecoveryObject::read(backups.objects()).await?.map(|(found, _)| found.stage);
+        let none = || BackupError::NotFound("the store holds no backups".to_owned());
+        let (catalog, _) = backups.read().await?.ok_or_else(none)?;
+        if catalog.is_closed
+            && matches!(stage, Some(Stage::Prepared | Stage::Claimed(_) | Stage::Live | Stage::Restoring(_)))
+        {
+            return Ok(None);
+        }
+        // By its number: a restore of `Source::Own` would fence a cluster that has begun in this store meanwhile.
+        let source = Source::OwnBackup(catalog.backups.last().ok_or_else(none)?.id);
+        let mut attempt = Restore::plan(Stores::single(backups.objects().clone()), source).await;
+        for _ in 1..ATTEMPTS {
+            // The next continuous backup has replaced it.
+            let Err(BackupError::NotFound(_)) = attempt else { break };
+            let source = Source::OwnBackup(backups.open(None, true).await?.0.id);
+            attempt = Restore::plan(Stores::single(backups.objects().clone()), source).await;
+        }
+        Ok(Some(Promotion { backups: backups.clone(), restore: attempt? }))
+    }
+
+    /// The state that the plan found.
+    pub fn summary(&self) -> &Summary {
+        &self.restore.summary
+    }
+
+    /// Closes the store for backups, and restores the newest one in place, which may be later than that of the plan. After an error
+    /// other than [`BackupError::Refused`], plan and run it again.
+    pub async fn run(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
+        let Promotion { backups, mut restore } = self;
+        // From here on no backup is added, so none that a regional standby has shown is left out.
+        backups.close().await?;
+        let newest = backups.open(None, true).await?.0.id;
+        if restore.summary.backup != Some(newest) {
+            restore = Restore::plan(Stores::single(backups.objects().clone()), Source::OwnBackup(newest)).await?;
+        }
+        restore.run(renewal, progress).await
+    }
+}

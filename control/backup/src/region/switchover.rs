@@ -1,0 +1,115 @@
+//! [`Switchover`]: stops the writes of the first region, and backs up its last commit.
+//!
+//! ```text
+//!   stop writes ─► take all epochs ─► archive ─► back up ─► compare the ends ─► final ─► fence ─► promote
+//!   └──────────────── revocable: the first region can write again ───────────┘  └─── repeat to complete ───┘
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_cluster::write_stop::WriteStop;
+use alluvium_logstore::archive::Lineage;
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_storage::{BranchId, Lsn};
+use tokio::time::{Instant, sleep};
+
+use super::promotion::Fencing;
+use crate::catalog::BackupStore;
+use crate::copy::{Progress, SMALL_REQUESTS, concurrently};
+use crate::error::BackupError;
+use crate::status::wait_until_archived;
+
+/// The time that primaries have to make their asynchronous commits durable and stop by themselves.
+const STOP_WITHIN: Duration = Duration::from_secs(3);
+/// A primary that has sent no heartbeat for this long is gone. One that has stopped counts as silent at once.
+const GONE_AFTER: Duration = Duration::from_millis(700);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Backups that are made until one has the end of every stream. A primary that was starting may append before it sees the stop.
+const ROUNDS: usize = 3;
+
+/// The running cluster of the first region, and its backups.
+pub struct Switchover {
+    /// Its log service.
+    pub log: Arc<dyn LogClient>,
+    /// Its metadata map.
+    pub metadata: Arc<dyn MetadataClient>,
+    /// The store that is to be promoted.
+    pub backups: BackupStore,
+}
+
+impl Switchover {
+    /// Refuses a log that is not archived to the old store. Changes nothing.
+    pub async fn check(&self, fencing: &Fencing) -> Result<(), BackupError> {
+        if Lineage::read(&*self.metadata).await? != fencing.read().await?.0.point.lineage {
+            return Err(BackupError::Refused("the log nodes do not belong to the old store".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Tells primaries to stop. May be repeated. After an error or a cancellation it may still take effect.
+    pub async fn stop_writes(&self) -> Result<WriteStop, BackupError> {
+        Ok(WriteStop::begin(&*self.metadata).await?)
+    }
+
+    /// Fences the primaries, backs up all commits, and makes the stop final. It may be cancelled or repeated, and until it has succeeded,
+    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC.
+    pub async fn drain(
+        &self,
+        stop: WriteStop,
+        fencing: &mut Fencing,
+        now_us: u64,
+        progress: &Progress,
+    ) -> Result<(), BackupError> {
+        for _ in 0..ROUNDS {
+            let snapshot = Directory::new(self.metadata.clone()).load().await?;
+            let live: Vec<_> =
+                snapshot.branches.values().filter(|record| record.is_live()).map(|record| record.branch).collect();
+            let deadline = Instant::now() + STOP_WITHIN;
+            let ends =
+                concurrently(SMALL_REQUESTS, live.iter().map(|branch| self.fence(*branch, deadline)).collect()).await?;
+            let ends: BTreeMap<BranchId, Lsn> = live.into_iter().zip(ends).collect();
+            wait_until_archived(&*self.log, &*self.metadata).await?;
+            fencing.back_up(now_us, progress).await?;
+            let saved = self.backups.open(None, true).await?.1.image.point.state;
+            let lengths = self.log.stream_lengths().await?;
+            let is_saved = |(branch, end): (&BranchId, &Lsn)| {
+                saved.end(*branch).0 >= end.0.max(lengths.get(branch).copied().unwrap_or(0))
+            };
+            if !ends.iter().all(is_saved) {
+                continue;
+            }
+            if !stop.finalize(&*self.metadata).await? {
+                return Err(BackupError::Refused(
+                    "another command has aborted or completed this switchover".to_owned(),
+                ));
+            }
+            return Ok(());
+        }
+        Err(BackupError::Refused(
+            "the newest backup still lacks commits: a compute of an earlier release keeps writing, or the clock was set back".to_owned(),
+        ))
+    }
+
+    /// Takes the epoch of a branch once its primary has stopped, or at `deadline`. Returns the end of its stream.
+    async fn fence(&self, branch: BranchId, deadline: Instant) -> Result<Lsn, BackupError> {
+        while Instant::now() < deadline
+            && self.log.status(branch).await?.writer_silence.is_some_and(|silence| silence < GONE_AFTER)
+        {
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(self.log.acquire_epoch(branch).await?.end_lsn)
+    }
+
+    /// Lets the first region write again. Returns whether writes were stopped. Refused once the stop is final.
+    pub async fn abort(&self) -> Result<bool, BackupError> {
+        let Some(stop) = WriteStop::read(&*self.metadata).await? else { return Ok(false) };
+        if !stop.revoke(&*self.metadata).await? {
+            let reason = "the switchover cannot be aborted any more, because the other region may accept writes";
+            return Err(BackupError::Refused(reason.to_owned()));
+        }
+        Ok(true)
+    }
+}
