@@ -58,6 +58,8 @@ enum Command {
     Pageserver(roles::pageserver::PageServerArguments),
     /// Runs a compute, which serves PostgreSQL clients as a primary, a standby or a read replica.
     Compute(Box<roles::compute::ComputeArguments>),
+    /// Runs a regional standby, which serves reads in a second region from the continuous backup alone.
+    Standby(Box<roles::standby::StandbyArguments>),
     /// Runs a cache node, which holds a page cache that all computes share.
     Cache(roles::cache::CacheArguments),
     /// Serves the admin API and the console of a cluster.
@@ -96,6 +98,7 @@ fn main() -> ExitCode {
         Command::Pageserver(arguments) => roles::pageserver::run(arguments),
         Command::Logstore(arguments) => roles::logstore::run(arguments),
         Command::Compute(arguments) => roles::compute::run(*arguments),
+        Command::Standby(arguments) => roles::standby::run(*arguments),
         Command::Cache(arguments) => roles::cache::run(arguments),
         Command::Control(arguments) => roles::control::run(*arguments),
         Command::Bench(arguments) => roles::bench::run(arguments),

@@ -1,4 +1,4 @@
-//! Logical replication in both directions, with real peers on loopback.
+//! Logical replication in both directions, with real peers on loopback, and the standby of a second region.
 //!
 //! The peer is Debian's PostgreSQL 15, or the version whose programs are in the folder `ALLUVIUM_PEER_PROGRAMS`.
 
@@ -9,6 +9,7 @@ mod ingest;
 mod monitoring;
 mod regions;
 mod sending;
+mod standby;
 mod subscriptions;
 
 use std::net::SocketAddr;

@@ -110,6 +110,7 @@ impl StatusSource for Tiers {
                 flush_lag_bytes: found.flush_lag_bytes,
                 layers: pages.layers,
             }),
+            regional_standby: None,
         }
     }
 }

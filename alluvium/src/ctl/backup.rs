@@ -141,7 +141,7 @@ async fn create(
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let outcome = match writer.source_point().await {
-            Ok(point) if point.time_us == copied_us => continue,
+            Ok(point) if point.time_us == copied_us && !writer.has_new_layers() => continue,
             Ok(_) => back_up(&mut writer, BackupKind::Continuous, output).await,
             Err(error) => Err(message(error)),
         };

@@ -287,7 +287,8 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     Ok(())
 }
 
-fn describe(summary: &Summary, output: Output) {
+/// Prints the end of each branch after a restore.
+pub fn describe(summary: &Summary, output: Output) {
     let origin = match summary.backup {
         Some(id) => format!("Backup {id}"),
         None if summary.uses_survivor => "The log on disk".to_owned(),

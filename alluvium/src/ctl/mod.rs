@@ -14,6 +14,7 @@ mod instance;
 mod log;
 mod memory;
 mod output;
+mod region;
 mod repair;
 mod restore_point;
 mod secrets;
@@ -33,7 +34,7 @@ use self::output::Output;
 use crate::process::shell;
 
 /// The commands without `--api`.
-const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store", "encryption"];
+const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store", "encryption", "promote", "switchover"];
 
 /// The sections of `alluvium ctl --help`.
 const SUBJECTS: &[(&str, &[&str])] = &[
@@ -57,7 +58,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "replication",
         ],
     ),
-    ("Branches and backups", &["branch", "restore-point", "backup", "disaster-recovery"]),
+    ("Branches and backups", &["branch", "restore-point", "backup", "standby", "disaster-recovery"]),
     ("Compute", &["instance", "node", "cache"]),
     ("Storage", &["storage", "store", "shard", "compactors", "repair", "log"]),
     ("Security", &["rotate-tokens"]),
@@ -141,6 +142,20 @@ enum CtlCommand {
     ///
     /// It works on the stores and the log service directly, also while the database runs, so it has no --api.
     Encryption(Box<encryption::EncryptionCommandArguments>),
+    /// Shows the state and the lag of a regional standby.
+    ///
+    /// --api is the admin port of `alluvium standby`.
+    Standby(region::StatusArguments),
+    /// Makes the backup store of a second region the store of a cluster, after the first region has failed.
+    ///
+    /// It fences the old store if it can reach it, and otherwise needs --force. Commits that were not backed up are lost. It works on the
+    /// stores directly, so it has no --api. Repeat it after an error.
+    Promote(Box<region::PromoteArguments>),
+    /// Moves a running cluster to the second region without losing a commit.
+    ///
+    /// It stops writes, backs up the last commit, fences the old store and promotes the backup store. It works on the stores and the log
+    /// service directly, so it has no --api. Repeat it after an interruption.
+    Switchover(Box<region::SwitchoverArguments>),
     /// Rebuilds a cluster after the log's disks were lost.
     ///
     /// The source is the cluster's object store, a surviving log node, a backup, or the directory of `alluvium dev`. With --api
@@ -162,8 +177,10 @@ pub fn arrange(ctl: Command) -> Command {
     }
     let options = ApiArguments::augment_args(Command::new("options"));
     ctl.help_template(format!("{help}\n{header}Options:{header:#}\n{{options}}")).mut_subcommands(|command| {
-        // Two commands declare those for HTTP only.
-        match OFFLINE.contains(&command.get_name()) || ["health", "disaster-recovery"].contains(&command.get_name()) {
+        // Three commands declare those for HTTP only.
+        match OFFLINE.contains(&command.get_name())
+            || ["health", "standby", "disaster-recovery"].contains(&command.get_name())
+        {
             true => command,
             false => command.args(options.get_arguments().map(|arg| arg.clone().help_heading("Connection options"))),
         }
@@ -206,6 +223,9 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,
         CtlCommand::Encryption(arguments) => encryption::run(*arguments, output).await,
+        CtlCommand::Standby(arguments) => region::status(&arguments, output).await,
+        CtlCommand::Promote(arguments) => region::promote(*arguments, output).await,
+        CtlCommand::Switchover(arguments) => region::switchover(*arguments, output).await,
         CtlCommand::DisasterRecovery(arguments) => disaster_recovery::run(*arguments, matches, output).await,
     }
 }

@@ -80,6 +80,11 @@ impl InLogService {
         answer.map_err(unavailable)?.map_err(unavailable)
     }
 
+    /// Such a compute has no slots: those in the backups belong to the first region, and it can store none.
+    fn is_regional_standby(&self) -> bool {
+        self.clients.log.backup_age(self.branch).is_some()
+    }
+
     fn directory(&self) -> Directory {
         Directory::new(self.clients.metadata.clone())
     }
@@ -87,6 +92,9 @@ impl InLogService {
 
 impl SlotStore for InLogService {
     fn load(&self) -> Result<Option<(u64, Bytes)>> {
+        if self.is_regional_standby() {
+            return Ok(None);
+        }
         Ok(self.ask(self.clients.metadata.get(&key(self.branch)))?.map(|value| (value.version, value.bytes)))
     }
 
@@ -96,6 +104,12 @@ impl SlotStore for InLogService {
             && !self.ask(self.directory().load())?.branches.get(&self.branch).is_some_and(|record| record.is_live())
         {
             return Err(unavailable("the branch has been deleted"));
+        }
+        if self.is_regional_standby() {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "replication slots are not supported on a regional standby",
+            ));
         }
         let outcome = self.ask(self.clients.metadata.compare_and_swap(&key(self.branch), version, Some(value)))?;
         Ok(matches!(outcome, SwapOutcome::Swapped { .. }))

@@ -5,7 +5,10 @@ const HEADINGS: [(&str, &str); 13] = [
     ("Connections", "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies"),
     ("Access rules and auditing", "hba- tls-client- max-failed- audit- export-"),
     ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls-"),
-    ("Memory and local disk", "memory min-memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up"),
+    (
+        "Memory and local disk",
+        "memory min-memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up replay-",
+    ),
     ("Replicas and failover", "replica standby pool takeover- drain- log-silence"),
     ("Logical replication", "max-replication- max-slot-"),
     ("Branches and history", "branch retention retain-"),

@@ -53,7 +53,7 @@ pub struct ComputeArguments {
     replica: bool,
 
     /// Run as a standby: a read replica that is promoted when there is no primary, or the primary has been silent for
-    /// --takeover-after. Two or more standbys give automatic failover.
+    /// --takeover-after. Two or more standbys give automatic failover. For a second region, see `alluvium standby`.
     #[arg(long, env = "ALLUVIUM_STANDBY", conflicts_with = "replica")]
     standby: bool,
 

@@ -8,3 +8,4 @@ pub mod control;
 pub mod dev;
 pub mod logstore;
 pub mod pageserver;
+pub mod standby;

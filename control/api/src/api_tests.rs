@@ -49,6 +49,7 @@ fn state(reasons: &[&str]) -> ClusterStatus {
         activity: None,
         log: None,
         page_server: None,
+        regional_standby: None,
     }
 }
 

@@ -21,6 +21,24 @@ pub struct ClusterStatus {
     pub log: Option<LogStatus>,
     /// The page server; absent when there is none to ask, or it does not answer.
     pub page_server: Option<PageServerStatus>,
+    /// The progress of `alluvium standby`; left out by other processes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regional_standby: Option<RegionalStandbyStatus>,
+}
+
+/// The progress of a regional standby in the backups that it follows.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct RegionalStandbyStatus {
+    /// `starting`, `following`, `stalled` or `promoted`.
+    pub state: String,
+    /// The number of the newest backup that it has read.
+    pub backup: Option<u64>,
+    /// The commits that were acknowledged before this time have been replayed (RFC 3339).
+    pub recovery_time: Option<String>,
+    /// The time since then. It also grows while the first region is idle.
+    pub lag_seconds: Option<f64>,
+    /// Log of that backup that has not been replayed, in bytes.
+    pub replay_bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
