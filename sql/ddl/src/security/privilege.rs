@@ -46,8 +46,6 @@ enum Target {
     LargeObject(Oid),
     /// A built-in object, with its kind and its name in messages.
     BuiltIn(Securable, Oid, &'static str, String),
-    /// The row type of a relation, whose privileges are fixed.
-    RowType,
 }
 
 impl Target {
@@ -97,7 +95,10 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 (None, Some(found)) if built_in.is_some() => {
                     Target::BuiltIn(Securable::Type, found.oid(), "type", name.name)
                 }
-                (None, Some(_)) => Target::RowType,
+                (None, Some(_)) => {
+                    let error = SqlError::unsupported("a privilege on a table's row type");
+                    return Err(error.with_detail("All roles may use the type."));
+                }
                 (None, None) => return Err(crate::types::custom_type::undefined_type(&name)),
             }
         }
@@ -274,15 +275,6 @@ impl Change {
             Target::Relation(name, kind) => self.on_relation(work, &name, kind),
             Target::BuiltIn(kind, oid, word, name) => {
                 self.on_built_in(work, &Subject { oid, kind, owner: BOOTSTRAP_ROLE_OID, word, name: &name })
-            }
-            Target::RowType => {
-                self.wanted(Securable::Type)?;
-                if !self.grant {
-                    return Err(SqlError::unsupported("revoking a privilege on a table's row type"));
-                }
-                let message = "no privileges were granted: all roles may use a table's row type".to_owned();
-                work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
-                Ok(())
             }
             Target::Schema(name) => {
                 let oid = work.schema(&name)?;

@@ -168,6 +168,7 @@ impl RowWriter {
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
             }
         }
+        writer.access.require_calls(None, &values, cx.eval())?;
         writer.access.generate(&mut values, cx.eval())?;
         member.export(&values, row);
         self.check_policies(&[policies], row, cx)?;

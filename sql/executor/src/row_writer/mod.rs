@@ -278,6 +278,7 @@ impl RowWriter {
         {
             return Ok(None);
         }
+        self.access.require_calls(None, row, cx.eval())?;
         self.access.generate(row, cx.eval())?;
         self.check_policies(&[PolicyCheck::Inserted], row, cx)?;
         self.check_constraints(row, cx)?;
@@ -450,6 +451,7 @@ impl RowWriter {
         cx: &Context,
     ) -> Result<bool> {
         let (access, triggers) = (&*self.access, self.triggers_before(TriggerEvent::Update));
+        access.require_calls(Some(old), new, cx.eval())?;
         self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
         // Reported last, but tested while the old long values can still be read for the error's detail.
         let in_views =

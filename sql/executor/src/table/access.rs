@@ -15,8 +15,9 @@ use alluvium_types::functions::{EvalContext, split_locator};
 use alluvium_types::text::quote_identifier;
 use bytes::Bytes;
 
+use super::built_in_calls::TableCalls;
 use super::codec::{RowCodec, check_key_length, version_of};
-use super::computed::GeneratedColumns;
+use super::computed::{GeneratedColumns, table_calls};
 use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess, indexed_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
@@ -32,6 +33,7 @@ pub struct TableAccess {
     key: Vec<KeyColumn>,
     indexes: Vec<IndexAccess>,
     generated: Option<Result<GeneratedColumns>>,
+    calls: TableCalls,
     /// Positions of the indexes whose constraints are deferrable.
     deferrable: Vec<usize>,
 }
@@ -64,12 +66,13 @@ pub struct Written {
 impl TableAccess {
     /// The access to a table as its descriptor describes it.
     pub fn new(table: &Arc<Table>, eval: &EvalContext) -> Self {
-        let key = table.key_columns(None);
+        let (key, generated) = (table.key_columns(None), GeneratedColumns::new(table, eval));
         Self {
             codec: RowCodec::new(table),
             key,
             indexes: table.indexes.iter().map(|index| IndexAccess::new(table, index, eval)).collect(),
-            generated: GeneratedColumns::new(table, eval),
+            calls: table_calls(table, generated.as_ref().and_then(|found| found.as_ref().ok()), eval),
+            generated,
             deferrable: (0..table.indexes.len()).filter(|at| table.indexes[*at].is_checked_later()).collect(),
             table: Arc::clone(table),
         }
@@ -132,6 +135,12 @@ impl TableAccess {
             None => Ok(()),
             Some(generated) => generated.as_ref().map_err(Clone::clone)?.fill(row, eval),
         }
+    }
+
+    /// 42501 unless the current role may execute the built-in functions of the generated columns and indexes that a write computes.
+    #[inline]
+    pub(crate) fn require_calls(&self, old: Option<&[Datum]>, new: &[Datum], eval: &EvalContext) -> Result<()> {
+        self.calls.require(old, new, eval)
     }
 
     /// The version of a row that is inserted now.

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Index, Table};
 use alluvium_planner::plan::Expr;
-use alluvium_planner::stored::{BoundIndex, bind};
+use alluvium_planner::stored::{BoundIndex, bind, index_reads};
 use alluvium_types::functions::{EvalContext, Volatility};
 use alluvium_types::{DataType, Datum, Row};
 
+use super::built_in_calls::{BuiltInCalls, TableCalls};
 use crate::RowProgram;
 
 /// An index's expressions and condition, compiled.
@@ -55,6 +56,8 @@ pub(crate) struct GeneratedColumns {
     /// Their positions and types.
     columns: Vec<(usize, DataType)>,
     program: RowProgram,
+    /// For each of them.
+    calls: Vec<BuiltInCalls>,
 }
 
 impl std::fmt::Debug for GeneratedColumns {
@@ -74,11 +77,11 @@ impl GeneratedColumns {
         let exprs = generated
             .iter()
             .map(|(_, column, text)| bind(text, table, Some(column.data_type.beneath()), eval).map(|(_, e)| e));
-        let program = exprs
-            .collect::<Result<Vec<_>>>()
-            .and_then(|exprs| RowProgram::in_session(&exprs, Arc::new(eval.without_session())));
         let columns = generated.iter().map(|(at, column, _)| (*at, column.data_type)).collect();
-        Some(program.map(|program| Self { columns, program }))
+        Some(exprs.collect::<Result<Vec<_>>>().and_then(|exprs| {
+            let program = RowProgram::in_session(&exprs, Arc::new(eval.without_session()))?;
+            Ok(Self { columns, program, calls: exprs.iter().map(|expr| BuiltInCalls::of([expr])).collect() })
+        }))
     }
 
     /// Computes them from the rest of the row. `eval` serves user-defined functions and the rules of domains.
@@ -91,6 +94,21 @@ impl GeneratedColumns {
             Ok(())
         })
     }
+}
+
+/// The calls of a table's indexes and generated columns. One that cannot be bound fails when it is computed.
+pub(super) fn table_calls(table: &Table, generated: Option<&GeneratedColumns>, eval: &EvalContext) -> TableCalls {
+    let mut all = TableCalls::default();
+    for ((at, _), calls) in generated.iter().flat_map(|generated| generated.columns.iter().zip(&generated.calls)) {
+        let definition = table.columns[*at].generated.as_ref();
+        all.add(table, |column| definition.is_some_and(|definition| definition.reads(column)), calls);
+    }
+    for index in table.indexes.iter().filter(|index| !index.is_plain()) {
+        if let Ok(bound) = BoundIndex::of(index, table, eval) {
+            all.add(table, |column| index_reads(index, table, column, eval), &BuiltInCalls::of(&bound.lowered));
+        }
+    }
+    all
 }
 
 /// 42P17 for an expression that might not always give the same for the same row: `what` it stands in.

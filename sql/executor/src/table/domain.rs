@@ -8,10 +8,11 @@ use alluvium_types::data_type::custom;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 
+use super::BuiltInCalls;
 use crate::RowProgram;
 
-/// The conditions of a domain, compiled on first use.
-fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<RowProgram>> {
+/// The conditions of a domain, compiled on first use, and their calls.
+fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<(RowProgram, BuiltInCalls)>> {
     domain.program.get_or_compute(|| {
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };
@@ -20,8 +21,8 @@ fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<RowProg
         let bind = |check: &Check| {
             bind_scalar(&check.expression.expression(None)?, columns, &[], Some(DataType::BOOL), &context)
         };
-        let conditions: Result<Vec<_>> = domain.checks.iter().map(bind).collect();
-        RowProgram::new(&conditions?)
+        let conditions = domain.checks.iter().map(bind).collect::<Result<Vec<_>>>()?;
+        Ok((RowProgram::new(&conditions)?, BuiltInCalls::of(&conditions)))
     })
 }
 
@@ -67,7 +68,9 @@ fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: 
         return Ok(());
     }
     let row = std::slice::from_ref(value);
-    program(domain, eval)?.run_with(eval, |codes, context| {
+    let (program, calls) = &*program(domain, eval)?;
+    calls.require(eval)?;
+    program.run_with(eval, |codes, context| {
         for (check, code) in domain.checks.iter().zip(codes) {
             // NULL obeys.
             if matches!(code.eval(row, context)?, Datum::Bool(false)) {

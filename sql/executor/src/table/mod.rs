@@ -20,6 +20,7 @@
 
 mod access;
 mod batch;
+mod built_in_calls;
 mod check;
 mod codec;
 mod computed;
@@ -43,6 +44,7 @@ mod tests;
 
 pub use access::{Located, TableAccess, UniqueKey, Written};
 pub use batch::RowBatch;
+pub(crate) use built_in_calls::BuiltInCalls;
 pub use check::check_table;
 pub(crate) use codec::version_of;
 pub use codec::{ColumnDecoder, RowCodec, decode_columns};

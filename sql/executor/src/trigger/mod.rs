@@ -18,6 +18,7 @@ pub use queue::{AfterTriggers, DeferredEvent, EventLog, TransitionTables};
 pub use system_columns::{RowLocators, SystemColumn};
 
 use super::{CompiledExpr, Context};
+use crate::table::BuiltInCalls;
 
 /// One call of a trigger function. Rows have no dropped columns.
 pub struct TriggerCall<'a> {
@@ -53,6 +54,8 @@ struct CompiledTrigger {
     position: usize,
     event: TriggerEvent,
     condition: Option<CompiledExpr>,
+    /// Those of the condition.
+    calls: BuiltInCalls,
 }
 
 impl Triggers {
@@ -62,6 +65,7 @@ impl Triggers {
             position: planned.position,
             event: planned.event,
             condition,
+            calls: BuiltInCalls::of(&planned.condition),
         };
         Self {
             table: table.clone(),
@@ -104,6 +108,7 @@ impl Triggers {
         cx: &Context,
     ) -> Result<bool> {
         let Some(condition) = &trigger.condition else { return Ok(true) };
+        trigger.calls.require(cx.eval())?;
         // A condition does not read a row that its event lacks, so the other one can fill its place.
         let both = [old.or(new).unwrap_or_default(), new.or(old).unwrap_or_default()].concat();
         Ok(condition.logic(&both, cx)? == Some(true))
