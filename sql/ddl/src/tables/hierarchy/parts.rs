@@ -221,18 +221,36 @@ impl DdlTransaction<'_> {
             set_columns: translated(parent, &whole.set_columns, table)?,
             ..whole.clone()
         };
-        let is_equivalent = |own: &&ForeignKey| {
-            table.attached_to(own.oid).is_none_or(|attached| attached == whole.oid)
-                && **own == ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() }
-        };
-        if let Some(own) =
-            table.part_of(whole.oid).or_else(|| table.foreign_keys.iter().find(is_equivalent).map(|own| own.oid))
-        {
+        if let Some(own) = table.part_of(whole.oid) {
             return Ok(own);
+        }
+        let is_equivalent = |own: &&ForeignKey| {
+            let ForeignKey { oid, not_valid, not_enforced, .. } = **own;
+            table.attached_to(oid).is_none_or(|attached| attached == whole.oid)
+                && **own == ForeignKey { oid, name: own.name.clone(), not_valid, not_enforced, ..wanted.clone() }
+        };
+        let own = table.foreign_keys.iter().filter(is_equivalent).min_by_key(|own| own.not_valid != whole.not_valid);
+        match own {
+            Some(own) if own.not_enforced != whole.not_enforced => {
+                let message = format!(
+                    "constraint \"{}\" enforceability conflicts with constraint \"{}\" on relation \"{}\"",
+                    whole.name, own.name, table.name
+                );
+                return error(SqlState::INVALID_OBJECT_DEFINITION, message);
+            }
+            Some(own) if !own.not_valid || whole.not_valid => return Ok(own.oid),
+            _ => {}
         }
         self.lock(whole.parent, TableLockMode::ShareRowExclusive)?;
         self.refresh()?;
         self.lock_descendants(whole.parent, TableLockMode::ShareRowExclusive)?;
+        if let Some(own) = own {
+            self.validate_foreign_key(table, own)?;
+            let validate = |table: &mut Table| {
+                table.foreign_keys.iter_mut().filter(|key| key.oid == own.oid).for_each(|key| key.not_valid = false);
+            };
+            return self.change_table(table.oid, validate).map(|()| own.oid);
+        }
         let name = match find_constraint(table, &whole.name) {
             None => whole.name.clone(),
             Some(_) => {
