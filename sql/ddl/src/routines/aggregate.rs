@@ -121,7 +121,8 @@ fn mode(
     }
     let initial = attributes.text(&named("initcond"))?;
     if let Some(initial) = initial.as_ref().filter(|_| !state_type.base.is_polymorphic()) {
-        text::parse(initial, state_type, work.context.eval)?;
+        let eval = work.context.eval;
+        alluvium_executor::table::check_domain(&text::parse(initial, state_type, eval)?, state_type, eval)?;
     }
     let types: Vec<DataType> = std::iter::once(state_type).chain(inputs.iter().copied()).collect();
     let name = attributes.name(&named("sfunc"))?.ok_or_else(missing)?;
