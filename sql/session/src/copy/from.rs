@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::OpenStatement;
-use alluvium_catalog::{Oid, Relation, Table, TriggerEvent};
+use alluvium_catalog::{Oid, Relation, SystemView, Table, TriggerEvent};
 use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::plan::{Expr, Node};
@@ -179,6 +179,11 @@ impl Session {
     ) -> Result<(CopyTo, usize)> {
         let mut oid = 0;
         let prepared = match &written.relation {
+            CopyRelation::Table { name, columns } if let Some(catalog) = self.copied_catalog(name)? => {
+                oid = catalog.oid;
+                let names = catalog_columns(catalog, columns)?.join(", ");
+                self.prepare_internal(&format!("SELECT {names} FROM {name}"))?.0
+            }
             CopyRelation::Table { name: table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
                 oid = table.oid;
@@ -234,6 +239,17 @@ impl Session {
         Ok((prepared, self.context.eval_context()))
     }
 
+    /// The system catalog of a name, if it is one that is a table in PostgreSQL.
+    fn copied_catalog(&self, name: &QualifiedName) -> Result<Option<&'static SystemView>> {
+        if name.database().is_some() {
+            return Ok(None);
+        }
+        Ok(match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
+            Relation::System(view) if view.is_table() => Some(view),
+            _ => None,
+        })
+    }
+
     /// The table of a COPY `to` or `from`.
     pub(super) fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
         if name.database().is_some() {
@@ -244,6 +260,7 @@ impl Session {
             Relation::View(view) if direction == "to" && view.has_instead_of(TriggerEvent::Insert) => {
                 Ok(Arc::new(view.as_table()))
             }
+            Relation::System(view) if view.is_table() => Err(SqlError::unsupported("COPY into a system catalog")),
             other => {
                 let message = format!("cannot copy {direction} {} \"{}\"", other.kind_name(), other.name());
                 let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
@@ -295,6 +312,30 @@ impl Session {
     }
 }
 
+fn undefined_column(name: &str, relation: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{relation}\" does not exist"))
+}
+
+fn duplicate_column(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"))
+}
+
+/// The named columns of a system catalog, or all, in quotes.
+fn catalog_columns(catalog: &SystemView, names: &[Ident]) -> Result<Vec<String>> {
+    if names.is_empty() {
+        return Ok(catalog.columns.iter().map(|(name, _)| quoted(name)).collect());
+    }
+    for (at, Ident { name, .. }) in names.iter().enumerate() {
+        if !catalog.columns.iter().any(|(known, _)| *known == name.as_str()) {
+            return Err(undefined_column(name, catalog.name));
+        }
+        if names[..at].iter().any(|earlier| earlier.name == *name) {
+            return Err(duplicate_column(name));
+        }
+    }
+    Ok(names.iter().map(|column| quoted(&column.name)).collect())
+}
+
 /// Positions of the named columns, or of all that are not dropped.
 pub(super) fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usize>> {
     if names.is_empty() {
@@ -304,18 +345,14 @@ pub(super) fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usi
     let mut positions = Vec::with_capacity(names.len());
     for Ident { name, .. } in names {
         let found = table.columns.iter().position(|column| !column.dropped && column.name == *name);
-        let position = found.ok_or_else(|| {
-            let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        })?;
+        let position = found.ok_or_else(|| undefined_column(name, &table.name))?;
         if table.columns[position].generated.is_some() {
             let message = format!("column \"{name}\" is a generated column");
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                 .with_detail("Generated columns cannot be used in COPY."));
         }
         if positions.contains(&position) {
-            let message = format!("column \"{name}\" specified more than once");
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            return Err(duplicate_column(name));
         }
         positions.push(position);
     }

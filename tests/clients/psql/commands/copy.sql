@@ -15,3 +15,4 @@ copy copied to stdout with (delimiter ',', null 'none');
 \.
 drop table copied;
 copy (select 'a''''b' as note) to stdout with (format csv, force_quote (NOTE));
+copy pg_tablespace (oid, spcname) to stdout with (header);
