@@ -224,6 +224,12 @@ const OWN: &[Definition] = &[
         "The statements that pg_stat_statements counts: none, those of clients, or also those of routines and triggers.",
     )),
     user(
+        "password_encryption",
+        Kind::Enum(&["md5", "scram-sha-256"]),
+        "scram-sha-256",
+        "The form in which a new password is stored. An MD5 hash needs an access rule with md5 or password.",
+    ),
+    user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
         "auto",

@@ -56,12 +56,6 @@ pub const LIMITED: &[Definition] = &[
         &["-1"],
         "Temporary files are not logged.",
     )),
-    limited(
-        "password_encryption",
-        Kind::Enum(&["md5", "scram-sha-256"]),
-        &["scram-sha-256"],
-        "Passwords are stored as SCRAM verifiers.",
-    ),
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),

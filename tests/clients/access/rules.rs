@@ -30,10 +30,11 @@ fn rules_choose_the_method_and_are_reloaded() {
     admin(address, "CREATE ROLE staff; CREATE ROLE team IN ROLE staff; CREATE USER guest", "");
     admin(address, "CREATE USER ann REPLICATION PASSWORD 'a' IN ROLE team; CREATE USER new PASSWORD 'n'", "");
     admin(address, "CREATE USER root SUPERUSER PASSWORD 'r'", "");
-    for role in ["old", "stale"] {
-        let create =
-            format!("DO $$ BEGIN EXECUTE format('CREATE USER {role} PASSWORD %L', 'md5' || md5('o{role}')); END $$");
-        assert!(told(address, "", &[&create]).contains("WARNING:  01P01: MD5 password hashes are deprecated"));
+    for create in [
+        "SET password_encryption = md5; CREATE USER old PASSWORD 'o'",
+        "DO $$ BEGIN EXECUTE format('CREATE USER stale PASSWORD %L', 'md5' || md5('ostale')); END $$",
+    ] {
+        assert!(told(address, "", &[create]).contains("WARNING:  01P01: MD5 password hashes are deprecated"));
     }
     let rejected =
         r#"pg_hba.conf rejects connection for host "127.0.0.1", user "ann", database "postgres", no encryption"#;

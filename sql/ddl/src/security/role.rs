@@ -9,6 +9,7 @@ use alluvium_syntax::ast::{
 };
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
+use md5::{Digest, Md5};
 
 use super::membership::MembershipOptions;
 use crate::drop::missing;
@@ -91,7 +92,7 @@ fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) ->
             }
             RoleOptionKind::Password(text) => {
                 note_option(&mut given, "PASSWORD")?;
-                role.password = text.as_ref().map_or(Ok(None), |text| password(work, text))?;
+                role.password = text.as_ref().map_or(Ok(None), |text| password(work, text, &role.name))?;
             }
             RoleOptionKind::ConnectionLimit(limit) => {
                 note_option(&mut given, "CONNECTION LIMIT")?;
@@ -136,8 +137,8 @@ impl DdlTransaction<'_> {
     }
 }
 
-/// The verifier of a password; the empty one has none.
-fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
+/// The stored form of a role's password, by `password_encryption`; the empty one has none.
+fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<String>> {
     if text.is_empty() {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
         return Ok(None);
@@ -145,11 +146,16 @@ fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
     if scram::is_verifier(text) {
         return Ok(Some(text.to_owned()));
     }
-    if scram::is_md5_hash(text) {
+    let method = work.context.eval.session.system_information().setting("password_encryption");
+    if scram::is_md5_hash(text) || method.is_ok_and(|method| method == "md5") {
         let message =
             "MD5 password hashes are deprecated, and work only under access rules with the method md5 or password";
         work.warning_of(SqlState::WARNING_DEPRECATED_FEATURE, message.to_owned());
-        return Ok(Some(text.to_owned()));
+        if scram::is_md5_hash(text) {
+            return Ok(Some(text.to_owned()));
+        }
+        let digest = Md5::new().chain_update(text).chain_update(role).finalize();
+        return Ok(Some(digest.iter().fold("md5".to_owned(), |hash, byte| hash + &format!("{byte:02x}"))));
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);

@@ -29,7 +29,10 @@ impl Server {
         }
         let (user, database) = (SUPERUSER.to_owned(), SUPERUSER.to_owned());
         let mut session = self.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
-        let statement = format!("ALTER ROLE {SUPERUSER} PASSWORD '{}'", password.replace('\'', "''"));
+        let statement = format!(
+            "SET password_encryption = 'scram-sha-256'; ALTER ROLE {SUPERUSER} PASSWORD '{}'",
+            password.replace('\'', "''")
+        );
         for parsed in session.parse_script(&statement)? {
             session.run_statement(parsed)?;
             session.fetch_simple(&mut NoRows)?;
