@@ -123,9 +123,7 @@ pub enum RecoveryError {
     #[error("object {RECOVERY_OBJECT:?} is damaged: it fails its checksum")]
     Damaged(Versioned),
     /// The object passes its checksum, so it must not be replaced.
-    #[error(
-        "object {RECOVERY_OBJECT:?} was written by another release ({0}): dump the database with that release, and restore it"
-    )]
+    #[error("object {RECOVERY_OBJECT:?} was written by another release ({0}): use that release")]
     Version(#[from] Malformed),
 }
 

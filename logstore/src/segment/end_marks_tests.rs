@@ -1,4 +1,4 @@
-//! Where the end mark stands, and the refusal of an older log.
+//! Where the end mark stands, and the refusal of an older or a newer log.
 
 use std::sync::Arc;
 
@@ -78,4 +78,21 @@ fn a_log_of_an_earlier_release_is_refused_unchanged() {
     disk.create(&file_name(1), MIN_SEGMENT_BYTES).and_then(|file| file.write_at(0, &bytes)).expect("no fault");
     assert!(open(&disk).is_err_and(|error| error.to_string().contains("dump the database")));
     assert!(disk.contents(&file_name(1)).expect("it is kept").starts_with(&bytes));
+}
+
+#[test]
+fn a_log_that_a_newer_release_has_continued_is_refused_unchanged() {
+    let disk = SimulatedDisk::new();
+    for sequence in 1..=2 {
+        let (mut bytes, mut machine) = (Vec::new(), StateMachine::default().encode());
+        machine[0] += u8::from(sequence == 2);
+        let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
+        put_record(&mut bytes, sequence, RecordKind::Header, (1, 0), 0, &[&[0], &1_u64.to_le_bytes()]);
+        put_record(&mut bytes, sequence, RecordKind::Checkpoint, (0, 0), 0, &[&first]);
+        let file = disk.create(&file_name(sequence), MIN_SEGMENT_BYTES).expect("no fault");
+        file.write_at(0, &bytes).expect("no fault");
+    }
+    let before = disk.contents(&file_name(2)).expect("it exists");
+    assert!(open(&disk).is_err_and(|error| error.to_string().contains("a newer release")));
+    assert!(disk.contents(&file_name(2)).expect("it is kept") == before);
 }

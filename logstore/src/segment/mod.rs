@@ -69,10 +69,7 @@ pub enum StoreError {
         reason: String,
     },
     /// The log has another format, and was left unchanged.
-    #[error(
-        "the log in {location} was written by another release (format {version}): dump the database with that release and \
-         pg_dump, and restore it into a new one"
-    )]
+    #[error("the log in {location} has format {version}: {}", remedy_for(*version))]
     Version {
         /// The log's directory.
         location: String,
@@ -134,4 +131,12 @@ struct Record {
 enum ReadStop {
     Io(io::Error),
     Damaged { offset: u64, damage: Damage },
+}
+
+/// The advice for a log whose state machine has a version that this program does not read.
+fn remedy_for(version: u8) -> &'static str {
+    match version > crate::state_machine::VERSION {
+        true => "it was written by a newer release; start that one",
+        false => "dump the database with the build that wrote it and pg_dump, and restore it into a new one",
+    }
 }

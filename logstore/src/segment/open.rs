@@ -105,9 +105,10 @@ impl SegmentLog {
         if let Some(Err(ReadStop::Damaged { damage: Damage::Key(reason), .. })) = head {
             return Err(StoreError::Key { location: disk.location(), reason });
         }
-        if let Some(Ok((_, checkpoint))) = head
-            && let Some(&version) = checkpoint.machine.first().filter(|version| **version != state_machine::VERSION)
-        {
+        // A newer release goes on in a segment of its own. Two may follow it: one that had just begun, and one that was prepared.
+        let heads = head.into_iter().chain(segments.iter().skip(1).rev().take(3).map(|last| last.read_checkpoint()));
+        let mut versions = heads.filter_map(|head| head.ok()?.1.machine.first().copied());
+        if let Some(version) = versions.find(|version| *version != state_machine::VERSION) {
             return Err(StoreError::Version { location: disk.location(), version });
         }
         if names.iter().any(|name| name == SPARE_NAME) {
