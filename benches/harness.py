@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import glob
+import json
 import os
 import pwd
 import re
@@ -18,6 +19,13 @@ TICKS = os.sysconf("SC_CLK_TCK")
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 # Of Alluvium. PostgreSQL has the page cache of the whole machine besides its buffers.
 MEMORY = "8GiB"
+
+
+def record(name, **values):
+    """Appends a result as a line of JSON to the file that BENCH_RESULTS names, if any. A name may have one for each round."""
+    if path := os.environ.get("BENCH_RESULTS"):
+        with open(path, "a") as file:
+            print(json.dumps({"name": name, **values}), file=file)
 
 
 def free_port():
