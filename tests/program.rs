@@ -11,6 +11,7 @@ mod at_rest;
 mod clients;
 mod cluster;
 mod faults;
+mod formats;
 mod fuzz;
 mod replication;
 mod sql;

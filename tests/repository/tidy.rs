@@ -545,7 +545,11 @@ fn every_format_version_is_documented() {
     let (mut offenders, mut seen) = (Vec::new(), 0);
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
         for line in text.lines() {
-            let Some(constant) = line.trim_start_matches("pub ").strip_prefix("const ") else { continue };
+            let Some(constant) =
+                line.trim_start_matches("pub ").trim_start_matches("pub(crate) ").strip_prefix("const ")
+            else {
+                continue;
+            };
             let Some((name, value)) = constant.trim_end_matches(';').split_once(": u8 = ") else { continue };
             if !name.ends_with("VERSION") {
                 continue;

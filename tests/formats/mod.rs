@@ -1,0 +1,164 @@
+//! The promise that stored formats upgrade: this program opens the data directories and backups that each version has written.
+//!
+//! `tests/formats/write` makes them, and `docs/internals/formats.md` says when. If a test here fails, mend the program: users have such data.
+
+mod newer;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+use crate::harness::tools::{psql_text, repository, succeeded};
+use crate::harness::{Program, binary};
+
+/// The folder of a version, and a fresh copy of its archive's contents.
+struct Stored {
+    folder: PathBuf,
+    unpacked: TempDir,
+}
+
+impl Stored {
+    fn of(version: &str) -> Stored {
+        let folder = repository().join("tests/formats").join(version);
+        let unpacked = tempfile::tempdir().expect("a temporary directory");
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "--touch", "-xJf"]).arg(folder.join("data.tar.xz")).arg("-C").arg(unpacked.path());
+        succeeded("tar", tar.output().expect("tar starts"));
+        Stored { folder, unpacked }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.unpacked.path().join(name)
+    }
+
+    fn url(&self, name: &str) -> String {
+        format!("file://{}", self.path(name).display())
+    }
+
+    /// Starts the program on one of the directories, with its store of backups.
+    fn start(&self, name: &str, options: &[&str]) -> Program {
+        let backups = self.url(&format!("{name}/backups"));
+        Program::start_with(&self.path(name), &[&["--autovacuum", "off", "--backup-to", &backups], options].concat())
+    }
+
+    /// Restores the backup of one of the directories into an empty store, and starts the program on that.
+    fn restore(&self, name: &str, options: &[&str]) -> Program {
+        let (backups, store) = (self.url(&format!("{name}/backups")), self.url("restored-store"));
+        ctl(&[&["disaster-recovery", "--from", &backups, "--store", &store, "--yes"], options].concat());
+        Program::start_with(&self.path("restored"), &[&["--autovacuum", "off", "--store", &store], options].concat())
+    }
+
+    /// The output of one of the version's SQL files.
+    fn run(&self, program: &Program, file: &str) -> String {
+        psql_text(program.address, &["-Atq"], &read(&self.folder.join(file)))
+    }
+
+    /// Asserts that the answers are those of the version itself, and that the database is sound.
+    fn assert_as_written(&self, program: &Program) {
+        let (given, expected) = (self.run(program, "questions.sql"), read(&self.folder.join("answers.txt")));
+        for (number, (given, expected)) in given.lines().zip(expected.lines()).enumerate() {
+            assert_eq!(given, expected, "line {} of answers.txt in {}", number + 1, self.folder.display());
+        }
+        assert_eq!(given.len(), expected.len(), "the length of answers.txt in {}", self.folder.display());
+        assert_sound(program);
+    }
+}
+
+/// The versions that have stored directories, oldest first.
+fn versions() -> Vec<String> {
+    let entries = std::fs::read_dir(repository().join("tests/formats")).expect("the folder exists");
+    let folders = entries.map(|entry| entry.expect("an entry")).filter(|entry| entry.path().is_dir());
+    let mut versions: Vec<String> = folders.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    let numbers =
+        |version: &String| version.split('.').map(|part| part.parse().expect("a number")).collect::<Vec<u32>>();
+    versions.sort_by_key(numbers);
+    assert_eq!(versions.first().map(String::as_str), Some("0.3.0"), "the promise begins with 0.3.0");
+    versions
+}
+
+fn newest() -> Stored {
+    Stored::of(&versions().pop().expect("there is a first version"))
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn ctl(arguments: &[&str]) {
+    let output = Command::new(binary()).arg("ctl").args(arguments).stdin(Stdio::null()).output();
+    succeeded(&format!("ctl {arguments:?}"), output.expect("it starts"));
+}
+
+fn ctl_of(program: &Program, arguments: &[&str]) {
+    ctl(&[arguments, &["--api", &format!("http://{}", program.address_of("watch"))]].concat());
+}
+
+fn query(program: &Program, branch: &str, text: &str) -> String {
+    psql_text(program.address, &["-At", "-d", &format!("dbname=postgres options='-c alluvium.branch={branch}'")], text)
+}
+
+/// Checks every layer and page, and every table against its indexes.
+fn assert_sound(program: &Program) {
+    assert_eq!(program.check(), "");
+    ctl_of(program, &["shard", "scrub"]);
+}
+
+#[test]
+fn directories_of_every_version_are_read_and_written() {
+    for stored in versions().iter().map(|version| Stored::of(version)) {
+        let program = stored.start("plain", &[]);
+        stored.assert_as_written(&program);
+        ctl_of(&program, &["branch", "create", "past", "--restore-point", "first"]);
+        assert_eq!(query(&program, "past", "TABLE note"), "at the restore point\n");
+
+        stored.run(&program, "writes.sql");
+        let changed = stored.run(&program, "questions.sql");
+        program.stop();
+        let program = stored.start("plain", &[]);
+        assert_eq!(stored.run(&program, "questions.sql"), changed);
+        assert_sound(&program);
+    }
+}
+
+#[test]
+fn backups_of_every_version_are_restored() {
+    for stored in versions().iter().map(|version| Stored::of(version)) {
+        stored.assert_as_written(&stored.restore("plain", &[]));
+    }
+}
+
+#[test]
+fn encrypted_directories_and_backups_of_every_version_are_read() {
+    const ROWS: &str = "SELECT count(*), sum(n), count(DISTINCT place) FROM secret";
+    for stored in versions().iter().map(|version| Stored::of(version)) {
+        let key = stored.path("key").display().to_string();
+        let options = ["--encryption-key-file", &key];
+        assert_eq!(query(&stored.restore("encrypted", &options), "main", ROWS), "501|125751|2\n");
+
+        let program = stored.start("encrypted", &options);
+        query(&program, "main", "INSERT INTO secret VALUES (502, 'after the upgrade')");
+        program.stop();
+        let program = stored.start("encrypted", &options);
+        assert_eq!(query(&program, "main", ROWS), "502|126253|3\n");
+        assert_sound(&program);
+    }
+}
+
+/// `tests/repository/tidy.rs` checks that the table has the values of the source.
+#[test]
+fn a_new_format_or_release_has_stored_directories() {
+    let page = read(&repository().join("docs/internals/formats.md"));
+    let written = read(&newest().path("formats.txt"));
+    assert!(written.lines().count() > 10, "{written}");
+    for (format, value) in written.lines().map(|line| line.split_once('|').expect("a name and a value")) {
+        let row = page.lines().find_map(|line| line.strip_prefix(&format!("| {format} | ")));
+        let present = row.and_then(|row| row.split(" | ").nth(1));
+        assert_eq!(present, Some(value), "{format}: see \"Changing a stored format\" in docs/internals/formats.md");
+    }
+    let changelog = read(&repository().join("CHANGELOG.md"));
+    let headings = changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split_once(" ("));
+    for (version, _) in headings.filter(|(_, date)| *date != "unreleased)") {
+        assert!(versions().iter().any(|stored| stored == version), "run tests/formats/write for {version}");
+    }
+}
