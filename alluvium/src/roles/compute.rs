@@ -52,6 +52,10 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_REPLICA")]
     replica: bool,
 
+    /// With --replica: an autoscaler may remove this compute, so the cluster does not report it as missing.
+    #[arg(long, env = "ALLUVIUM_TRANSIENT", requires = "replica")]
+    transient: bool,
+
     /// Run as a standby: a read replica that is promoted when there is no primary, or the primary has been silent for
     /// --takeover-after. Two or more standbys give automatic failover. For a second region, see `alluvium standby`.
     #[arg(long, env = "ALLUVIUM_STANDBY", conflicts_with = "replica")]
@@ -219,6 +223,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         memory_bytes: arguments.memory,
         max_memory_bytes: arguments.tiers.max_memory_bytes(arguments.memory)?,
         certificate: None,
+        is_transient: arguments.transient,
     };
     let objects = match &arguments.store {
         Some(url) => Some(open_without_waiting(&arguments.s3, url)?),

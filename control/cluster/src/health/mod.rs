@@ -123,6 +123,8 @@ pub struct Health {
     pub processes: Vec<Process>,
     /// The branch `main` has a primary that runs and is not suspended.
     pub main_is_running: bool,
+    /// The names of the computes that run with `--transient`.
+    pub transient_computes: BTreeSet<String>,
 }
 
 /// The processes that have run and have not been forgotten by an operator, by tier and name.
@@ -177,6 +179,9 @@ impl Health {
         }
         let state = if node.is_present { format!("{:?}", node.node.state).to_uppercase() } else { MISSING.to_owned() };
         let (id, address) = (node.name.clone(), node.node.address.clone());
+        if node.node.is_transient {
+            self.transient_computes.insert(id.clone());
+        }
         self.processes.push(Process { tier: Tier::Compute, id, address, state, detail });
     }
 
@@ -205,13 +210,20 @@ impl Health {
     }
 
     /// The entries of the roster that the running processes account for.
-    pub(crate) fn present(&self) -> Roster {
+    fn present(&self) -> Roster {
         let running = self.processes.iter().filter(|process| process.state != MISSING && process.tier != Tier::Log);
         let name = |process: &Process| match process.tier {
             Tier::Compactor => ANY_COMPACTOR.to_owned(),
             _ => process.id.clone(),
         };
         running.map(|process| (process.tier, name(process))).collect()
+    }
+
+    /// The running processes that are expected from now on: all but transient computes.
+    pub(crate) fn permanent(&self) -> Roster {
+        let mut present = self.present();
+        present.retain(|(tier, id)| *tier != Tier::Compute || !self.transient_computes.contains(id));
+        present
     }
 
     /// Adds a problem for each expected process that does not run. A process that has been forgotten is not shown, though its
@@ -253,6 +265,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::instances::record::Node;
 
     fn running(processes: &[(Tier, &str)]) -> Health {
         let process = |(tier, id): &(Tier, &str)| Process {
@@ -272,6 +285,23 @@ mod tests {
         health.add_missing(&expected);
         let messages: Vec<&str> = health.problems.iter().map(|problem| problem.message.as_str()).collect();
         assert_eq!(messages, ["page server b is missing"]);
+    }
+
+    #[test]
+    fn a_transient_compute_is_not_missed() {
+        let inspect = |is_present| {
+            let mut health = Health::default();
+            for (name, is_transient) in [("fixed", false), ("scaled", true)] {
+                let node = Node { is_transient, ..Node::new(String::new(), NodeState::Replica) };
+                let status = NodeStatus { name: name.to_owned(), node, is_present, lag_seconds: None };
+                health.add_compute(&status, String::new());
+            }
+            health
+        };
+        let mut health = inspect(false);
+        health.add_missing(&inspect(true).permanent());
+        let messages: Vec<&str> = health.problems.iter().map(|problem| problem.message.as_str()).collect();
+        assert_eq!((messages, health.processes.len()), (vec!["compute fixed is missing"], 1));
     }
 
     #[test]

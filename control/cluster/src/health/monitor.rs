@@ -178,7 +178,7 @@ impl Monitor {
         let ((before, version), operations) = tokio::try_join!(self.state(), self.computes.operations())?;
         let (mut state, mut changes, now_us) = (before.clone(), Vec::new(), self.now_us());
         if !self.is_one_process && state.expected.len() < MAX_EXPECTED {
-            state.expected.extend(health.present());
+            state.expected.extend(health.permanent());
         }
         for problem in self.settled(&before.open, &health.problems) {
             let Problem { severity, kind, subject, message } = &problem;

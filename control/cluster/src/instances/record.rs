@@ -118,6 +118,9 @@ pub struct Node {
     pub max_memory_bytes: u64,
     /// SHA-256 of the certificate that it shows to Postgres clients, in hexadecimal; none: it offers no TLS.
     pub certificate: Option<String>,
+    /// An autoscaler may remove it at any time, so its absence is no problem.
+    #[serde(default)]
+    pub is_transient: bool,
 }
 
 impl Node {
@@ -134,6 +137,7 @@ impl Node {
             memory_bytes: 0,
             max_memory_bytes: 0,
             certificate: None,
+            is_transient: false,
         }
     }
 }
