@@ -219,7 +219,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Log(command) => log::run(command, &api().await?).await,
         CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, output).await,
         CtlCommand::Import(arguments) => import::run(*arguments, matches, output).await,
-        CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output),
+        CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output).await,
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,
         CtlCommand::Encryption(arguments) => encryption::run(*arguments, output).await,

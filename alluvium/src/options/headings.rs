@@ -9,7 +9,7 @@ const HEADINGS: [(&str, &str); 13] = [
         "Memory and local disk",
         "memory min-memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up replay-",
     ),
-    ("Replicas and failover", "replica standby pool takeover- drain- log-silence"),
+    ("Replicas and failover", "replica transient standby pool takeover- drain- log-silence"),
     ("Logical replication", "max-replication- max-slot-"),
     ("Branches and history", "branch retention retain-"),
     ("Backpressure", "ingest-lag flush-lag archive-lag"),

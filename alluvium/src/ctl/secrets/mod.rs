@@ -5,6 +5,7 @@
 
 pub(super) mod accounts;
 mod certificates;
+mod kubernetes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
@@ -94,6 +95,8 @@ pub struct SecretsArguments {
     /// Accept an imported encryption-key that lacks the current key. A database that still needs that key can then not start.
     #[arg(long, requires = "import")]
     replace_encryption_key: bool,
+    #[command(flatten)]
+    kubernetes: kubernetes::KubernetesArguments,
     /// Print no passwords or tokens.
     #[arg(long)]
     quiet: bool,
@@ -314,9 +317,19 @@ impl Files {
 }
 
 /// Makes the secrets of a cluster that are missing, and prints those that people need.
-pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), String> {
+pub async fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), String> {
     let files = &arguments.files;
     std::fs::create_dir_all(&files.directory).map_err(|error| format!("{}: {error}", files.directory.display()))?;
+    match arguments.kubernetes.secret()? {
+        Some(secret) => secret.update(files, || generate(arguments)).await?,
+        None => generate(arguments)?,
+    }
+    let all = SHOWN.map(|(name, ..)| name);
+    files.show(if arguments.quiet { &[] } else { &all }, output)
+}
+
+fn generate(arguments: &SecretsArguments) -> Result<(), String> {
+    let files = &arguments.files;
     files.kept(CLUSTER_TOKEN, random_text)?;
     files.kept("postgres-password", random_text)?;
     files.kept("grafana-password", random_text)?;
@@ -341,9 +354,7 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
         lines += &token_line(scope, name, &files.kept(name, random_text)?);
     }
     files.kept(API_TOKENS, || lines)?;
-    files.distribute()?;
-    let all = SHOWN.map(|(name, ..)| name);
-    files.show(if arguments.quiet { &[] } else { &all }, output)
+    files.distribute()
 }
 
 /// Replaces the cluster token and the managed API tokens, or does one step of that. Goes on where an earlier run has ended.
