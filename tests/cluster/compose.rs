@@ -388,79 +388,22 @@ fn every_container_gets_only_its_own_secrets() {
             assert!(is_own && mount.ends_with(":ro"), "{name} mounts {mount}");
         }
     }
-    for name in ["log", "pages", "compactor", "cache", "compute", "control"] {
-        let objects: Vec<Value> = read(&format!("kubernetes/{name}.yaml")).split("\n---\n").map(yaml).collect();
-        let volumes = objects.iter().filter_map(|object| object["spec"]["template"]["spec"]["volumes"].as_sequence());
-        let secret = volumes.flatten().find(|volume| volume["name"] == "secrets").expect("it has secrets");
-        for key in
-            secret["secret"]["items"].as_sequence().expect("it names its keys").iter().map(|item| text(&item["key"]))
-        {
-            let is_own = matches!(
-                (key.as_str(), name),
-                ("cluster-token" | "s3-credentials", _) | ("postgres-password", "compute") | ("tokens", "control")
-            );
-            assert!(is_own, "{name} mounts {key}");
-        }
-    }
 }
 
 #[test]
 fn every_balancer_names_its_branch() {
-    for path in ["haproxy.cfg", "compose/haproxy.cfg", "kubernetes/haproxy.cfg"] {
+    for path in ["haproxy.cfg", "compose/haproxy.cfg", "helm/alluvium/files/haproxy.cfg"] {
         let file = read(path);
         let checks: Vec<&str> = file.lines().filter(|line| line.contains("option httpchk")).collect();
         assert!(checks.len() >= 2 && checks.iter().all(|check| check.contains("?branch=main")), "{path}: {checks:?}");
-        assert!(checks.iter().all(|check| !check.contains("/replica") || check.contains("&instance=")), "{path}");
+        // The chart's backend `replicas` has only computes with a fixed role, which belong to no instance.
+        let of_any_instance = checks.iter().filter(|check| check.contains("/replica") && !check.contains("&instance="));
+        assert_eq!(of_any_instance.count(), file.matches("${REPLICAS}").count(), "{path}");
         assert!(
             file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"),
             "{path}"
         );
         assert!(file.contains("http-check send-state"), "{path}: a pause of the log would end sessions");
         assert!(!file.contains("nameserver"), "{path}: the name server's address depends on the engine");
-    }
-    assert!(read("kubernetes/balancer.yaml").contains("{name: COMPUTES, value: compute.$(NAMESPACE).svc."));
-    let file = read("kubernetes/haproxy.cfg");
-    assert!(file.lines().filter(|line| line.contains("server-template")).all(|line| line.contains("${COMPUTES}")));
-}
-
-#[test]
-fn kubernetes_workloads_have_probes_resources_and_known_settings() {
-    let list = |value: &Value| value.as_sequence().cloned().unwrap_or_default();
-    let kustomization = yaml(&read("kubernetes/kustomization.yaml"));
-    let files = list(&kustomization["resources"]).into_iter().map(|name| read(&format!("kubernetes/{}", text(&name))));
-    let objects = files.flat_map(|file| file.split("\n---\n").map(yaml).collect::<Vec<_>>());
-    let workloads: Vec<Value> = objects.filter(|object| !object["spec"]["template"].is_null()).collect();
-    assert_eq!(workloads.len(), 7);
-    for workload in workloads {
-        let (name, pod) = (text(&workload["metadata"]["name"]), &workload["spec"]["template"]["spec"]);
-        let container = &pod["containers"][0];
-        assert!(
-            !container["readinessProbe"].is_null() && !container["resources"]["requests"]["memory"].is_null(),
-            "{name}"
-        );
-        let is_bounded = |volume: &Value| volume["emptyDir"].is_null() || !volume["emptyDir"]["sizeLimit"].is_null();
-        assert!(list(&pod["volumes"]).iter().all(is_bounded), "{name}");
-        if name == "log" || name == "compute" {
-            assert_eq!(container["readinessProbe"]["httpGet"]["path"], "/readyz", "{name}");
-            assert!(
-                !pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"].is_null(),
-                "{name}"
-            );
-        }
-        if name == "balancer" {
-            continue;
-        }
-        assert!(list(&kustomization["images"]).iter().any(|image| image["name"] == container["image"]), "{name}");
-        // A misspelled variable would be ignored without a word.
-        let help = Command::new(binary()).args([&text(&container["args"][0]), "--help"]).output().expect("it starts");
-        let help = tools::succeeded(&name, help);
-        let maps = list(&kustomization["configMapGenerator"]).into_iter().filter(|map| text(&map["name"]) == name);
-        let variables = list(&container["env"]).into_iter().map(|variable| variable["name"].clone());
-        for setting in maps.flat_map(|map| list(&map["literals"])).chain(variables).chain(list(&container["args"])) {
-            let setting = text(&setting);
-            let setting = setting.split('=').next().expect("one part at least");
-            let is_ours = setting.starts_with("--") || setting.starts_with("ALLUVIUM_");
-            assert!(!is_ours || help.split([' ', '=', '\n']).any(|word| word == setting), "{name}: {setting}");
-        }
     }
 }

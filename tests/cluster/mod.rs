@@ -4,6 +4,7 @@ pub(crate) mod admin_ports;
 pub(crate) mod advisor;
 pub(crate) mod backpressure;
 pub(crate) mod branches;
+pub(crate) mod chart;
 pub(crate) mod compactors;
 pub(crate) mod compose;
 pub(crate) mod ctl;

@@ -368,10 +368,8 @@ fn one_version_number_everywhere() {
     }
     offenders
         .extend(releases.filter(|older| older.contains("unreleased")).map(|older| format!("CHANGELOG.md: {older}")));
-    let manifest = read("deploy/kubernetes/kustomization.yaml");
-    let tags: Vec<&str> = manifest.split("newTag: \"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    if tags.is_empty() || tags.iter().any(|tag| *tag != version) {
-        offenders.push(format!("deploy/kubernetes/kustomization.yaml: images are tagged {tags:?}"));
+    if !read("deploy/helm/alluvium/Chart.yaml").contains(&format!("\nversion: {version}\nappVersion: {version}\n")) {
+        offenders.push("deploy/helm/alluvium/Chart.yaml: has another version".to_owned());
     }
     // The OpenAPI document has its crate's version unless it names one.
     if read("control/api/src/admin/openapi.rs").contains("version =") {
