@@ -1,4 +1,4 @@
-# Runs the gate, `.ci/run`, for every pull request and every commit on main.
+# Runs the gate, `.ci/run`, and lints the Helm chart, for every pull request and every commit on main.
 name: CI
 
 on:
@@ -37,3 +37,25 @@ jobs:
           key: gate-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
           restore-keys: gate-
       - run: .ci/run
+
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # The runner has Helm. `lint` only reports a template that calls `fail`, so the chart is also rendered.
+      - name: Lint the chart with its defaults, and with its optional parts
+        run: |
+          for values in cache.replicas=0 \
+              cache.replicas=1,readPool.autoscaling.enabled=true,monitoring.enabled=true,balancer.service.type=LoadBalancer \
+              bundledStore.enabled=false,store.credentials.log=a,store.authority=b,backup.to=s3://c,backup.credentials.control=d,readPool.replicas=1 \
+              tls.clients.secretName=a,tls.cluster.secretName=b,tls.clientAuthority.secretName=c,tls.clientAuthority.crl=true,monitoring.enabled=true; do
+            options=(deploy/helm/alluvium --kube-version 1.31.0 --set "image.repository=alluvium,$values")
+            helm lint --strict "${options[@]}"
+            helm template db "${options[@]}" >/dev/null
+          done

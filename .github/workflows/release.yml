@@ -1,7 +1,7 @@
-# Builds the image and the binary for a tag `vVERSION`, and attaches both to a draft release.
+# Builds the binary, the image and the Helm chart for a tag `vVERSION`, and attaches them with their checksums to a draft release.
 #
 # The image is also pushed if the repository variable IMAGE_REPOSITORY is set, in the form HOST/NAMESPACE/alluvium. That needs the
-# secrets REGISTRY_USER and REGISTRY_PASSWORD.
+# secrets REGISTRY_USER and REGISTRY_PASSWORD. The packaged chart then names that image by default.
 name: Release
 
 on:
@@ -40,7 +40,18 @@ jobs:
           cp LICENSE README.md CHANGELOG.md "$name/"
           tar -czf "dist/$name.tar.gz" "$name"
           docker save "alluvium:$VERSION" | gzip >"dist/$name-image.tar.gz"
-          cd dist && sha256sum -- *.tar.gz >SHA256SUMS
+      - name: Pack the chart
+        env:
+          IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
+        run: |
+          cp --recursive --dereference deploy/helm/alluvium chart
+          cp LICENSE chart/
+          sed -i "s|^  repository: \"\"$|  repository: \"$IMAGE_REPOSITORY\"|" chart/values.yaml
+          helm package chart --destination dist
+          helm template db "dist/alluvium-$VERSION.tgz" --kube-version 1.31.0 --set image.repository=alluvium | grep -F "alluvium:$VERSION"
+      - name: Write the checksums
+        working-directory: dist
+        run: sha256sum -- *.tar.gz *.tgz >SHA256SUMS
       - name: Push the image
         if: vars.IMAGE_REPOSITORY != ''
         env:
