@@ -93,7 +93,6 @@ def backup(cluster, options):
     damage(cluster)
 
     # A new cluster on the copy.
-    cluster.compose("down", "--timeout", "0")
     cluster.remove_volumes()
     try:
         os.environ["ALLUVIUM_STORE"] = copy[-1]

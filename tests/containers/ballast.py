@@ -35,7 +35,7 @@ def fill(cluster, mebibytes):
 @contextlib.contextmanager
 def churn(cluster, mebibytes, rate):
     """Rewrites `rate` MiB of rows a second, in transactions that span the shards. The answer to MEASURE stays the same."""
-    script, rows = cluster.engine.directory / "churn.sql", 128
+    script, rows = cluster.directory / "churn.sql", 128
     script.write_text(
         f"\\set n random(0, {mebibytes * ROWS_PER_MIB - rows})\n"
         f"UPDATE ballast SET filler = substring(filler FROM 2) || substring(filler FOR 1) WHERE n >= :n AND n < :n + {rows};\n"

@@ -1,28 +1,23 @@
-"""The Compose cluster under test, and clients of its published ports."""
+"""The Compose cluster under test."""
 
 import contextlib
-import itertools
 import json
 import os
 import re
 import socket
-import ssl
 import subprocess
-import threading
-import time
-import urllib.error
-import urllib.request
 
-from .engine import Failure, program, run, wait_for
+from .clients import Clients
+from .engine import Failure, run, wait_for
 
 LOG_NODES = ["log1", "log2", "log3"]
 
 
-class Cluster:
+class Cluster(Clients):
     """compose.yaml as it is shipped, with an override file for the images and the test's own needs."""
 
     def __init__(self, engine, images):
-        self.engine, self.images = engine, images
+        self.engine, self.images, self.directory = engine, images, engine.directory
         self.is_reusable = False
         self.old_services = set()  # Those that run the old image.
         self.override = engine.directory / "override.json"
@@ -30,6 +25,7 @@ class Cluster:
         with contextlib.ExitStack() as held:
             listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("write", "read", "control")}
             self.ports = {name: listener.getsockname()[1] for name, listener in listeners.items()}
+        self.hosts = dict.fromkeys(self.ports, "127.0.0.1")
         os.environ.update({f"ALLUVIUM_{name.upper()}_PORT": str(port) for name, port in self.ports.items()})
         os.environ.update(ALLUVIUM_IMAGE=images["alluvium"], PGHOST="127.0.0.1", PGUSER="postgres", PGCONNECT_TIMEOUT="10")
         self.authority = engine.directory / "authority.pem"
@@ -90,8 +86,19 @@ class Cluster:
         self.is_reusable = False
         self.compose("down", "--volumes", "--timeout", "0")
 
+    def crash(self):
+        """Kills everything but the store. The log goes first: it must not archive what was written while the others are killed."""
+        others = [name for name, service in self.services.items() if service.get("restart") == "unless-stopped"]
+        self.engine.call("kill", *map(self.container, [*LOG_NODES, *(name for name in others if name not in ("store", *LOG_NODES))]))
+
+    def start_empty(self):
+        """Starts the cluster after `remove_volumes`. The tokens are new. The password is that of the database."""
+        self.compose("up", "--detach", "--no-build")
+        self.read_token()
+
     def remove_volumes(self):
-        """Deletes every volume of a cluster that is down, but the store's. The operator has kept a copy of the encryption key."""
+        """Removes the cluster and every volume but the store's. The operator has kept a copy of the encryption key."""
+        self.compose("down", "--timeout", "0")
         own = self.engine.directory / "own"
         own.mkdir(exist_ok=True)
         (own / "encryption-key").write_text(self.secret("encryption-key"))
@@ -159,91 +166,8 @@ class Cluster:
         options += ["--cgroup-parent=."] if self.engine.name == "podman" else []
         return self.engine.call("run", *options, self.images["build"], "sh", "-c", script)
 
-    def api(self, path, method="GET", body=None):
-        url, data = f"https://127.0.0.1:{self.ports['control']}/v1/{path}", body and json.dumps(body).encode()
-        request = urllib.request.Request(url, data, {"Authorization": f"Bearer {self.token}"}, method=method)
-        verified = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.authority))
-        try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({}), verified).open(request, timeout=60) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            raise Failure(f"{method} {path}: {error.read().decode()}") from error
-
-    def operate(self, path, method, body=None):
-        """Starts an operation on instances and waits for its end."""
-        name = self.api(f"clusters/main/{path}", method, body)["name"]
-        wait_for(f"{method} {path}", lambda: self.api(name).get("done"))
-        if error := self.api(name).get("error"):
-            raise Failure(f"{method} {path}: {error}")
-
-    def node(self, instance, state):
-        """The service of an instance's node in that state."""
-
-        def find():
-            return [node["id"] for node in self.api(f"clusters/main/instances/{instance}")["nodes"] if node["state"] == state]
-
-        return wait_for(f"a {state} node of {instance}", find)[0]
-
     def address(self, service):
         return self.engine.call("inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", self.container(service))
 
     def log_leader(self):
         return wait_for("a leader of the log", lambda: re.search(r"(log\d):\d+ +leader", self.ctl("log", "status")))[1]
-
-    def psql(self, port="write"):
-        return [program("psql"), "-XAtq", "--set=ON_ERROR_STOP=1", f"--port={self.ports[port]}"]
-
-    def sql(self, statement, port="write", timeout=120):
-        """The result of a statement on a new connection through the balancer."""
-        return run(*self.psql(port), "--command", statement, timeout=timeout)
-
-
-class Writer:
-    """A client that inserts rows for the duration of a `with` block, reconnects after errors, and records acknowledgements."""
-
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.acknowledged = {}  # The time of each key's acknowledgement.
-        self.errors = []
-        self.stopped = threading.Event()
-        self.thread = threading.Thread(target=self.insert, daemon=True)
-
-    def __enter__(self):
-        self.cluster.sql("DROP TABLE IF EXISTS written; CREATE TABLE written (key int PRIMARY KEY)")
-        self.thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.stopped.set()
-        self.thread.join(30)
-
-    def insert(self):
-        keys, pipe = itertools.count(), subprocess.PIPE
-        while not self.stopped.wait(0.05):
-            with subprocess.Popen(self.cluster.psql(), stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, bufsize=0) as client:
-                while not self.stopped.wait(0.02):
-                    key = next(keys)
-                    with contextlib.suppress(BrokenPipeError):
-                        # psql reaches \echo only after the commit, because it ends at the first error.
-                        client.stdin.write(f"INSERT INTO written VALUES ({key});\n\\echo committed\n".encode())
-                    answer = client.stdout.readline().decode().strip()
-                    if answer != "committed":
-                        self.errors.append(answer)
-                        break
-                    self.acknowledged[key] = time.monotonic()
-
-    def wait_for_progress(self):
-        target = len(self.acknowledged) + 50
-        wait_for("acknowledged inserts", lambda: len(self.acknowledged) >= target)
-
-    def longest_pause(self):
-        return max(later - earlier for earlier, later in itertools.pairwise(self.acknowledged.values()))
-
-    def verify(self):
-        """Checks that every acknowledged row exists and that the database is consistent. Returns a summary."""
-        stored = {int(key) for key in self.cluster.sql("SELECT key FROM written").split()}
-        if lost := sorted(set(self.acknowledged) - stored):
-            raise Failure(f"{len(lost)} acknowledged inserts are lost, beginning with {lost[:5]}")
-        if damage := self.cluster.sql("SELECT * FROM alluvium_check()"):
-            raise Failure(damage)
-        return f"0 of {len(self.acknowledged)} inserts lost, {len(self.errors)} errors, longest pause {self.longest_pause():.2f} s"

@@ -8,7 +8,8 @@ import tarfile
 import time
 
 from .backups import backup
-from .cluster import LOG_NODES, Writer
+from .clients import Writer
+from .cluster import LOG_NODES
 from .engine import Failure, program, run, succeeds, wait_for
 from .imports import move_in
 from .operations import drop_table, expect, rotation, upgrade

@@ -75,6 +75,24 @@ def wait_for(what, probe, seconds=120):
         time.sleep(0.3)
 
 
+def run_drill(name, drill, cluster, options):
+    """Runs one drill, prints its outcome, and returns whether it passed."""
+    begun = time.monotonic()
+    try:
+        passed, outcome = True, drill(cluster, options)
+    except (Failure, OSError) as error:
+        passed, outcome = False, error
+    print(f"{'passed' if passed else 'FAILED'}  {name}: {outcome} ({time.monotonic() - begun:.0f} s)")
+    if options.logs:
+        options.logs.mkdir(parents=True, exist_ok=True)
+        (options.logs / f"{name}.log").write_text(cluster.logs("--timestamps"))
+    elif not passed:
+        print(cluster.logs("--tail", "8"))
+    if not passed:
+        cluster.remove()
+    return passed
+
+
 def unshare(namespace):
     if ctypes.CDLL(None, use_errno=True).unshare(namespace) != 0:
         raise Skipped(f"cannot create a namespace: {os.strerror(ctypes.get_errno())}")
@@ -83,6 +101,21 @@ def unshare(namespace):
 def install(source, target):
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copy(source, target)
+
+
+def pack(programs, root, archive):
+    """Adds this machine's `programs`, their libraries and the trusted certificates to the directory `root`, and turns it into a tar file."""
+    files = {"/etc/ssl/certs/ca-certificates.crt"}
+    for command, path in programs.items():
+        install(path, root / "bin" / command)
+        # ldd fails on scripts and static programs, which need no libraries.
+        files.update(re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", path], capture_output=True, text=True).stdout))
+    for path in files:
+        install(path, root / path.lstrip("/"))
+    (root / "tmp").mkdir(exist_ok=True)
+    (root / "tmp").chmod(0o1777)
+    run("tar", "--create", "--file", archive, "--directory", root, ".")
+    shutil.rmtree(root)
 
 
 class Engine:
@@ -228,18 +261,8 @@ class Engine:
     def stand_in(self, name, programs, settings):
         """Imports an image that consists of this machine's `programs`, their libraries and the trusted certificates."""
         root, archive = self.directory / name, self.directory / f"{name}.tar"
-        files = {"/etc/ssl/certs/ca-certificates.crt"}
-        for command, path in programs.items():
-            install(path, root / "bin" / command)
-            # ldd fails on scripts and static programs, which need no libraries.
-            files.update(re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", path], capture_output=True, text=True).stdout))
-        for path in files:
-            install(path, root / path.lstrip("/"))
-        (root / "tmp").mkdir(exist_ok=True)
-        (root / "tmp").chmod(0o1777)
-        run("tar", "--create", "--file", archive, "--directory", root, ".")
+        pack(programs, root, archive)
         tag = self.tag(name)
         self.call("import", *(f"--change={setting}" for setting in ["ENV PATH=/bin", *settings]), archive, tag)
-        shutil.rmtree(root)
         archive.unlink()
         return tag

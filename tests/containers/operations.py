@@ -4,7 +4,8 @@ import itertools
 import re
 import time
 
-from .cluster import LOG_NODES, Writer
+from .clients import Writer
+from .cluster import LOG_NODES
 from .engine import Failure, program, run, succeeds, wait_for
 
 

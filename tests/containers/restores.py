@@ -7,7 +7,8 @@ import secrets
 import time
 
 from . import ballast
-from .cluster import LOG_NODES, Writer
+from .clients import Writer
+from .cluster import LOG_NODES
 from .engine import Failure, succeeds, wait_for
 from .operations import expect, psql
 
@@ -18,26 +19,20 @@ MAX_RESTORE_SECONDS = 30
 
 def lose_volumes(cluster, options, branch):
     """Makes a branch, kills everything but the store under load, and deletes every other volume. Returns the writer."""
-    others = [name for name, service in cluster.services.items() if service.get("restart") == "unless-stopped"]
-    # The log first: it must not archive what was written while the others are killed.
-    victims = [*LOG_NODES, *(name for name in others if name not in ("store", *LOG_NODES))]
     with Writer(cluster) as writer, ballast.churn(cluster, options.size, rate=1) as load:
         cluster.api(f"clusters/main/branches?branchId={branch}", "POST", {})
         writer.wait_for_progress()
         # The loss falls anywhere between two recovery points.
         time.sleep(MAX_LOSS_SECONDS + random.uniform(0, MAX_LOSS_SECONDS / 3))
         expect(load.poll() is None and not writer.errors, f"the load has failed before the loss: {writer.errors[:3]}")
-        cluster.engine.call("kill", *map(cluster.container, victims))
-    cluster.compose("down", "--timeout", "0")
+        cluster.crash()
     cluster.remove_volumes()
     return writer
 
 
 def restore_and_check(cluster, options, writer, branch):
     """Returns the seconds from the command to the first answer, and those of commits that were lost."""
-    cluster.compose("up", "--detach", "--no-build")
-    # The tokens are new. The password is that of the database.
-    cluster.read_token()
+    cluster.start_empty()
     begun = time.monotonic()
     said = cluster.ctl_alone("disaster-recovery", "--yes")
     command = time.monotonic() - begun
