@@ -185,6 +185,13 @@ async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
     insert(first.address, 1000);
     wait_for_rows(address, COUNT, "1000");
 
+    is_away.store(true, Ordering::Relaxed);
+    wait_for_state(&standby, "stalled");
+    insert(first.address, 1000);
+    assert_eq!(run(address, COUNT), "1000");
+    is_away.store(false, Ordering::Relaxed);
+    wait_for_rows(address, COUNT, "2000");
+
     set("key", master_key_text(&[2, 1]));
     assert_says(
         &format!("ctl encryption rotate --backup-to {bucket} --data-dir {root}/first {writer}"),
@@ -193,25 +200,23 @@ async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
     // A new process encrypts with the new data key at once.
     first.stop();
     let first = Program::start_with(&path.join("first"), &words(&options));
-    is_away.store(true, Ordering::Relaxed);
-    wait_for_state(&standby, "stalled");
     insert(first.address, 1000);
-    assert_eq!(run(address, COUNT), "1000");
-    is_away.store(false, Ordering::Relaxed);
-    wait_for_rows(address, COUNT, "2000");
+    wait_for_rows(address, COUNT, "3000");
     assert_says(&format!("ctl standby --api http://{}", standby.address("watch")), "commits up to  2");
     assert!(metric(&standby, "alluvium_standby_failures_total") > 0.0);
     wait_for("a lag", || metric(&standby, "alluvium_standby_lag_seconds") > 0.0);
 
     first.kill();
-    std::fs::remove_dir_all(path.join("first")).expect("it is ours");
+    std::fs::rename(path.join("first"), path.join("away")).expect("it is ours");
     standby.stop();
     assert_refused(&standby_line(path, &reader), "it is encrypted");
     let standby = start_standby(path, &format!("{reader} {key}"));
-    assert_eq!(run(standby.address("psql"), COUNT), "2000");
+    assert_eq!(run(standby.address("psql"), COUNT), "3000");
     let promote = format!("ctl promote --from {bucket} --old-store file://{root}/first/objects --yes {writer}");
     assert_refused(&promote, "use --force");
     assert_says(&format!("{promote} --force"), "NOT fenced");
+    assert_refused(&promote, "cannot be fenced");
+    assert_says(&promote.replace("/first/objects", "/away/objects"), "The old store is fenced");
     wait_for_state(&standby, "promoted");
     assert_eq!(run(standby.address("psql"), "SELECT count(DISTINCT v) FROM t"), "1000");
     standby.stop();
@@ -219,7 +224,7 @@ async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
     assert_eq!(writes.load(Ordering::Relaxed), 0, "the standby has written to the store");
     let second = Program::start_with(&path.join("second"), &words(&format!("--store {bucket} {writer}")));
     insert(second.address, 1);
-    assert_eq!(run(second.address, COUNT), "2001");
+    assert_eq!(run(second.address, COUNT), "3001");
 }
 
 /// A cluster of two shards with the table, its first backup, and a client of its log.
@@ -283,7 +288,7 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     assert_says(&format!("{switchover} --abort"), "accepts writes again");
     is_writable();
 
-    cluster.compute_options = vec!["--standby".to_owned()];
+    cluster.compute_options = ["--standby", "--takeover-after", "10min"].map(str::to_owned).into();
     let successor = cluster.another_compute("127.0.0.1:0", "successor");
     let client = harness::connect(&harness::config(old)).await;
     let acknowledged = Arc::new(AtomicU64::new(0));

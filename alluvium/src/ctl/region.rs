@@ -20,6 +20,7 @@ use crate::options::size::parse_duration;
 use crate::options::store::S3Arguments;
 use crate::process::shell;
 
+const FENCED: &str = "The old store is fenced. A cluster that still runs on it stops at its next recovery point.";
 const PROMOTED: &str =
     "The backup store is promoted. Log nodes with empty directories, or `alluvium dev --store`, can now start from it.";
 
@@ -145,14 +146,20 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, BackupE
     timeout(limit, work).await.unwrap_or_else(|_| Err(BackupError::Unavailable(format!("timed out after {limit:?}"))))
 }
 
+fn not_fenced(error: &BackupError) -> String {
+    format!(
+        "The first region is NOT fenced, and may still accept writes: {error}. Run this command again when it is back."
+    )
+}
+
 fn promoted_before(output: Output) {
-    output.note("The backup store was promoted before. Nothing was changed.");
+    output.note("The backup store was promoted before.");
     output.finish(&json!({ "done": true }));
 }
 
-/// Runs a promotion, and prints the state that the new cluster begins with.
-async fn complete(promotion: Promotion, output: Output) -> Result<(), String> {
-    let summary = promotion.run(renewal(), &Progress::default()).await.map_err(|error| match error {
+/// Runs a promotion, and prints the state that the new cluster begins with. For `least_index`, see [`Promotion::run`].
+async fn complete(promotion: Promotion, least_index: u64, output: Output) -> Result<(), String> {
+    let summary = promotion.run(least_index, renewal(), &Progress::default()).await.map_err(|error| match error {
         BackupError::Refused(reason) => reason,
         error => format!("{error}. The promotion is not complete: run the command again."),
     })?;
@@ -173,13 +180,28 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
     };
     let (planned, reached) = tokio::join!(Promotion::plan(&backups), reach);
     let Some(promotion) = planned.map_err(unchanged)? else {
+        // A first region that was out of reach may be back.
+        match (&fencing, reached) {
+            (None, _) | (_, Ok(true)) => {}
+            (Some(fencing), Ok(false)) => {
+                stores.consent.confirm("The backup store was promoted before. Fence the old store?")?;
+                within(limit, fencing.fence()).await.map_err(|error| format!("cannot fence the old store: {error}"))?;
+                output.note(FENCED);
+            }
+            (_, Err(error)) if force => output.note(not_fenced(&error)),
+            (_, Err(error)) => {
+                return Err(format!(
+                    "the backup store was promoted before, but the first region cannot be fenced: {error}"
+                ));
+            }
+        }
         promoted_before(output);
         return Ok(());
     };
     let fencing = match reached {
         Ok(_) => fencing,
         Err(error) if force => {
-            output.note(format!("The first region is NOT fenced, and may still accept writes: {error}."));
+            output.note(not_fenced(&error));
             None
         }
         Err(error) => {
@@ -205,12 +227,12 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
             )),
         };
         if forced("fence the old store", within(limit, fencing.fence()).await)? {
-            output.note("The old store is fenced. A cluster that still runs on it stops at its next recovery point.");
+            output.note(FENCED);
             let copied = within(limit, fencing.back_up(shell::clock_since_1970(), &Progress::default())).await;
             forced("copy the last archived commits", copied)?;
         }
     }
-    complete(promotion, output).await
+    complete(promotion, 0, output).await
 }
 
 /// Stops the first region's writes, backs up its last commit, fences it and promotes.
@@ -226,6 +248,12 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     }
     let mut fencing = stores.fencing(&backups)?.ok_or("--old-store is required")?;
     let Some(promotion) = Promotion::plan(&backups).await.map_err(unchanged)? else {
+        if !fencing.is_fenced().await.map_err(unchanged)? {
+            return Err(
+                "the backup store was promoted before, but the old store is not fenced: run `alluvium ctl promote`"
+                    .to_owned(),
+            );
+        }
         promoted_before(output);
         return Ok(());
     };
@@ -237,12 +265,14 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     stores.consent.confirm(
         "The first region is disabled for good, and the other backups in the store are given up. Switch over?",
     )?;
-    // While clients still write, so that the last backup has little to copy. A fenced store has no later point.
-    with_progress("copied", &progress, fencing.back_up(shell::clock_since_1970(), &progress)).await?;
     if is_fenced {
         output.note("The old store was fenced before. If `promote` did that, its log's last commits may be lost.");
-        return complete(promotion, output).await;
+        with_progress("copied", &progress, fencing.back_up(shell::clock_since_1970(), &progress)).await?;
+        drop(fencing);
+        return complete(promotion, 0, output).await;
     }
+    // While clients still write, so that the last backup has little to do.
+    with_progress("copied", &progress, fencing.warm_up(shell::clock_since_1970(), &progress)).await?;
     output.note("Stopping writes.");
     let mut signals = shell::Signals::listen()?;
     let stop = switchover.stop_writes().await;
@@ -253,20 +283,23 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         drained = within(max_pause, switchover.drain(stop, &mut fencing, shell::clock_since_1970(), &progress)) => drained.map_err(message),
         signal = signals.next() => Err(format!("received {signal}")),
     };
-    if let Err(reason) = drained {
-        return Err(match switchover.abort().await {
-            Ok(_) => format!("{reason}. The switchover is aborted, and the first region accepts writes again."),
-            Err(error) => format!(
-                "{reason}. Writes may still be stopped ({error}): run the command again, to resume or with --abort."
-            ),
-        });
-    }
+    let index = match drained {
+        Ok(index) => index,
+        Err(reason) => {
+            return Err(match switchover.abort().await {
+                Ok(_) => format!("{reason}. The switchover is aborted, and the first region accepts writes again."),
+                Err(error) => format!(
+                    "{reason}. Writes may still be stopped ({error}): run the command again, to resume or with --abort."
+                ),
+            });
+        }
+    };
     output.note("Writes are stopped, and the last commit is backed up.");
     let rest = async {
         fencing.fence().await.map_err(|error| format!("{error}. Writes stay stopped: run the command again."))?;
         // It may still be copying layers, which the last backup does not need.
         drop(fencing);
-        complete(promotion, output).await
+        complete(promotion, index, output).await
     };
     tokio::select! {
         outcome = rest => outcome,

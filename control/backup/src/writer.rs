@@ -46,7 +46,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// from a backup that has just been replaced has at least this long.
 const COLLECT_EVERY: Duration = Duration::from_secs(600);
 /// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
-const MAX_BRIDGE_BYTES: u64 = 1 << 30;
+const MAX_BRIDGE_BYTES: u64 = 128 << 20;
 
 /// The objects that the store of backups is known to have.
 #[derive(Default)]
@@ -103,6 +103,11 @@ impl BackupWriter {
     /// The same writer with the source's log, which it asks to repair the damaged pieces of the archive that it meets.
     pub fn with_log(self, log: Arc<dyn MetadataClient>) -> BackupWriter {
         BackupWriter { log: Some(log), ..self }
+    }
+
+    /// The same writer, whose first garbage collection is not due with its first backup.
+    pub(crate) fn collecting_later(self) -> BackupWriter {
+        BackupWriter { collected: Some((Instant::now(), HashSet::new())), ..self }
     }
 
     /// The newest recovery point of the source.
@@ -384,7 +389,7 @@ impl Copier<'_> {
     }
 
     /// Copies the log between the end of the backup before and `from`, which layers already hold, and returns where the backup's log
-    /// begins. A regional standby that lacks it must drop its sessions and its cache. A restore does not need it, so it fails no backup.
+    /// begins. A regional standby that lacks it must drop its sessions and its cache. A restore does not need it, so it may be missing.
     async fn bridge(&mut self, point: &RecoveryPoint, stream: BranchId, from: Lsn) -> Result<Lsn, BackupError> {
         let (lineage, ends) = &self.inventory.ends;
         let before = ends.get(&stream).copied().unwrap_or(Lsn::ZERO);

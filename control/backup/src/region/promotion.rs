@@ -32,7 +32,7 @@ pub struct Fencing {
 impl Fencing {
     /// Asks the stores nothing yet.
     pub fn new(old: Stores, backups: BackupStore) -> Fencing {
-        Fencing { writer: BackupWriter::new(old.clone(), backups.clone(), KEEP_ALL), old, backups }
+        Fencing { writer: BackupWriter::new(old.clone(), backups.clone(), KEEP_ALL).collecting_later(), old, backups }
     }
 
     /// The old store's recovery object. Refused unless the backups are of its database.
@@ -72,14 +72,22 @@ impl Fencing {
         Err(BackupError::Unavailable(format!("object {RECOVERY_OBJECT:?} of the old store keeps changing")))
     }
 
-    /// Backs up the old store's recovery point, unless the newest backup has it. `now_us` is the wall clock in microseconds since
-    /// 1970 UTC.
+    /// Backs up the old store's recovery point, unless the newest backup has it or the store is closed. `now_us` is the wall clock in
+    /// microseconds since 1970 UTC.
     pub async fn back_up(&mut self, now_us: u64, progress: &Progress) -> Result<(), BackupError> {
+        if self.backups.read().await?.is_some_and(|(catalog, _)| catalog.is_closed) {
+            return Ok(());
+        }
         let point = self.writer.source_point().await?;
         let newest = self.backups.open(None, true).await?.1.image.point;
         if (newest.lineage, newest.state.index) == (point.lineage, point.state.index) {
             return Ok(());
         }
+        self.warm_up(now_us, progress).await
+    }
+
+    /// Makes a backup in any case, so that the next one need not list the store or wait for layers.
+    pub async fn warm_up(&mut self, now_us: u64, progress: &Progress) -> Result<(), BackupError> {
         self.writer.run(BackupKind::Continuous, now_us, progress).await.map(drop)
     }
 }
@@ -119,12 +127,20 @@ impl Promotion {
     }
 
     /// Closes the store for backups, and restores the newest one in place, which may be later than that of the plan. After an error
-    /// other than [`BackupError::Refused`], plan and run it again.
-    pub async fn run(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
+    /// other than [`BackupError::Refused`], plan and run it again. Refused if that backup's recovery point is before the index `least`.
+    pub async fn run(self, least: u64, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
         let Promotion { backups, mut restore } = self;
         // From here on no backup is added, so none that a regional standby has shown is left out.
         backups.close().await?;
-        let newest = backups.open(None, true).await?.0.id;
+        let (newest, index) =
+            backups.open(None, true).await.map(|(record, found)| (record.id, found.image.point.state.index))?;
+        // Backups are ordered by the clocks of log nodes.
+        if index < least {
+            return Err(BackupError::Refused(format!(
+                "backup {newest} counts as the newest but lacks commits, because a clock was set back: no region accepts writes; \
+                 run `alluvium ctl disaster-recovery` on the old store, which has them all"
+            )));
+        }
         if restore.summary.backup != Some(newest) {
             restore = Restore::plan(Stores::single(backups.objects().clone()), Source::OwnBackup(newest)).await?;
         }

@@ -14,7 +14,7 @@ use alluvium_logstore::archive::Lineage;
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::{BranchId, Lsn};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::promotion::Fencing;
 use crate::catalog::BackupStore;
@@ -26,6 +26,8 @@ use crate::status::wait_until_archived;
 const STOP_WITHIN: Duration = Duration::from_secs(3);
 /// A primary that has sent no heartbeat for this long is gone. One that has stopped counts as silent at once.
 const GONE_AFTER: Duration = Duration::from_millis(700);
+/// An abort waits this long for the store of backups, whose outage may be the reason for it.
+const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Backups that are made until one has the end of every stream. A primary that was starting may append before it sees the stop.
 const ROUNDS: usize = 3;
@@ -55,14 +57,15 @@ impl Switchover {
     }
 
     /// Fences the primaries, backs up all commits, and makes the stop final. It may be cancelled or repeated, and until it has succeeded,
-    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC.
+    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC. Returns the index of the
+    /// backup's recovery point.
     pub async fn drain(
         &self,
         stop: WriteStop,
         fencing: &mut Fencing,
         now_us: u64,
         progress: &Progress,
-    ) -> Result<(), BackupError> {
+    ) -> Result<u64, BackupError> {
         for _ in 0..ROUNDS {
             let snapshot = Directory::new(self.metadata.clone()).load().await?;
             let live: Vec<_> =
@@ -86,7 +89,7 @@ impl Switchover {
                     "another command has aborted or completed this switchover".to_owned(),
                 ));
             }
-            return Ok(());
+            return Ok(saved.index);
         }
         Err(BackupError::Refused(
             "the newest backup still lacks commits: a compute of an earlier release keeps writing, or the clock was set back".to_owned(),
@@ -103,10 +106,13 @@ impl Switchover {
         Ok(self.log.acquire_epoch(branch).await?.end_lsn)
     }
 
-    /// Lets the first region write again. Returns whether writes were stopped. Refused once the stop is final.
+    /// Lets the first region write again. Returns whether writes were stopped. Refused once the stop is final, or the backups are
+    /// known to have been promoted.
     pub async fn abort(&self) -> Result<bool, BackupError> {
         let Some(stop) = WriteStop::read(&*self.metadata).await? else { return Ok(false) };
-        if !stop.revoke(&*self.metadata).await? {
+        let catalog = timeout(STORE_ANSWERS_WITHIN, self.backups.read()).await;
+        let is_promoted = matches!(catalog, Ok(Ok(Some((catalog, _)))) if catalog.is_closed);
+        if is_promoted || !stop.revoke(&*self.metadata).await? {
             let reason = "the switchover cannot be aborted any more, because the other region may accept writes";
             return Err(BackupError::Refused(reason.to_owned()));
         }
