@@ -131,6 +131,14 @@ async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
     wait_for_rows(address, COUNT, "3000");
     assert!(session.query_one(COUNT, &[]).await.is_err(), "the replica has not started again");
 
+    // The layers reach the backup's end, so its pieces are for the standby alone.
+    for key in backups.store.objects().list("log").await.expect("a listing") {
+        if alluvium_logstore::archive::parse_piece_key(&key).is_some() {
+            backups.store.objects().put(&key, "damaged".into()).await.expect("it is ours");
+        }
+    }
+    assert_says(&format!("ctl disaster-recovery --store file://{root}/backups --verify --dry-run"), "match their");
+
     assert_says(&format!("ctl disaster-recovery {store} --force --yes"), "is restored");
     write("second", &|address| insert(address, 1));
     backups.make().await;
@@ -140,7 +148,7 @@ async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
 
     // A promotion copies what the old store has beyond the backups.
     write("second", &|address| insert(address, 1));
-    let promote = format!("ctl promote {from} --old-store file://{root}/objects");
+    let promote = format!("ctl promote {from} --old-store file://{root}/objects --old-store-timeout 60s");
     assert_refused(&promote, "confirm with --yes");
     assert_refused(
         &format!("ctl promote {from} --old-store file://{root}/backups --yes"),
@@ -212,10 +220,15 @@ async fn an_encrypted_bucket_is_only_read_and_outlives_the_first_region() {
     assert_refused(&standby_line(path, &reader), "it is encrypted");
     let standby = start_standby(path, &format!("{reader} {key}"));
     assert_eq!(run(standby.address("psql"), COUNT), "3000");
-    let promote = format!("ctl promote --from {bucket} --old-store file://{root}/first/objects --yes {writer}");
+    let promote = format!(
+        "ctl promote --from {bucket} --old-store file://{root}/first/objects --old-store-timeout 60s --yes {writer}"
+    );
     assert_refused(&promote, "use --force");
     assert_says(&format!("{promote} --force"), "NOT fenced");
     assert_refused(&promote, "cannot be fenced");
+    let returned = Program::start_with(&path.join("away"), &words(&options));
+    wait_for("a warning", || returned.admin_get("/v1/status").contains("the backup store has been promoted"));
+    returned.kill();
     assert_says(&promote.replace("/first/objects", "/away/objects"), "The old store is fenced");
     wait_for_state(&standby, "promoted");
     assert_eq!(run(standby.address("psql"), "SELECT count(DISTINCT v) FROM t"), "1000");
@@ -285,7 +298,9 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     WriteStop::begin(&log).await.expect("the log runs");
     let compute = cluster.compute.as_ref().expect("it runs");
     wait_for("the primary to stop", || !admin_get(compute, "/primary").contains("200 OK"));
-    assert_says(&format!("{switchover} --abort"), "accepts writes again");
+    let without_backups = format!("{} --abort", switchover.replace("/backups", "/away"));
+    assert_refused(&without_backups, "may have been promoted");
+    assert_says(&format!("{without_backups} --force"), "accepts writes again");
     is_writable();
 
     cluster.compute_options = ["--standby", "--takeover-after", "10min"].map(str::to_owned).into();
@@ -299,6 +314,11 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
         }
     });
     wait_for("commits", || acknowledged.load(Ordering::Relaxed) > 10);
+    // A directory in the place of a manifest fails the promotion after the store was closed.
+    let obstacle = path.join("backups/branches/1/shards/0/manifest");
+    std::fs::create_dir_all(obstacle.join("inner")).expect("it is ours");
+    assert_refused(&switchover, "the last commit is backed up");
+    std::fs::remove_dir_all(obstacle).expect("it is ours");
     assert_says(&switchover, "is promoted");
     writing.await.expect("the session ends");
     assert!(!admin_get(&successor, "/primary").contains("200 OK"));
@@ -309,4 +329,25 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     let kept: u64 = run(second.address, COUNT).parse().expect("a number");
     assert!(kept >= acknowledged.load(Ordering::Relaxed), "{kept} rows of {acknowledged:?}");
     assert_eq!(second.check(), "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_switchover_neither_reopens_a_replaced_region_nor_promotes_a_short_backup() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (path, root) = (directory.path(), directory.path().display());
+    let (cluster, _, log) = first_region(path).await;
+    insert(cluster.address(), 1);
+    alluvium_backup::wait_until_archived(&log, &log).await.expect("the log is archived");
+    let (from, old) = (format!("--from file://{root}/backups --yes"), format!("--old-store file://{root}/objects"));
+    let switchover = format!("ctl switchover {from} {old} --old-log {}", cluster.log.address(1));
+    // A switchover is killed, and a promotion fails after it has closed the store without the last commit.
+    WriteStop::begin(&log).await.expect("the log runs");
+    let obstacle = path.join("backups/branches/1/shards/0/manifest");
+    std::fs::create_dir_all(obstacle.join("inner")).expect("it is ours");
+    assert_refused(&format!("ctl promote {from} --force"), "NOT fenced");
+    assert_refused(&format!("{switchover} --abort --force"), "cannot be aborted any more");
+    assert_refused(&format!("ctl promote {from} {old} --old-store-timeout 60s"), "The old store is fenced");
+    std::fs::remove_dir_all(obstacle).expect("it is ours");
+    assert_refused(&switchover, "lacks commits of the old store");
+    assert_says(&format!("ctl promote {from} {old} --old-store-timeout 60s"), "is promoted");
 }

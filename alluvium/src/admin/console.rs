@@ -63,11 +63,11 @@ impl ClusterTiers {
 
     /// Starts the console's monitor. Returns the status with the monitor's problems, and the routes of console and API.
     pub fn start(self, api: Admin, read_address: Option<String>) -> (Monitored, axum::Router) {
-        let tiers = self.tiers.clone();
+        let (tiers, backups) = (self.tiers.clone(), api.backups.clone());
         let console = self.console(&api, read_address);
         tokio::spawn(console.clone().run());
         let routes = console.router().merge(alluvium_control::admin::router(api));
-        (Monitored { tiers, console }, routes)
+        (Monitored { tiers, console, backups }, routes)
     }
 }
 
@@ -168,6 +168,7 @@ impl Backend for ClusterTiers {
 pub struct Monitored {
     tiers: Arc<Tiers>,
     console: Arc<Console>,
+    backups: Arc<alluvium_backup::Service>,
 }
 
 #[async_trait]
@@ -183,6 +184,7 @@ impl StatusSource for Monitored {
     async fn status(&self) -> ClusterStatus {
         let mut status = self.tiers.status().await;
         status.reasons.extend(self.console.cluster_problems());
+        status.reasons.extend(self.backups.problem().map(str::to_owned));
         status
     }
 }

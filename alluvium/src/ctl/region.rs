@@ -6,6 +6,7 @@ use alluvium_backup::region::{Fencing, Promotion, Switchover};
 use alluvium_backup::{BackupError, BackupStore, Progress, Stores};
 use alluvium_cluster::check_address;
 use alluvium_control::admin::DisasterRecovery;
+use alluvium_logstore::archive::LogState;
 use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -110,6 +111,10 @@ pub struct SwitchoverArguments {
     /// Let the first region write again after a switchover was interrupted. Refused once the other region may accept writes.
     #[arg(long)]
     abort: bool,
+
+    /// With --abort: go on if the backup store cannot be asked whether it was promoted. If it was, both regions then accept writes.
+    #[arg(long, requires = "abort")]
+    force: bool,
 }
 
 /// Prints the state of a regional standby.
@@ -157,9 +162,9 @@ fn promoted_before(output: Output) {
     output.finish(&json!({ "done": true }));
 }
 
-/// Runs a promotion, and prints the state that the new cluster begins with. For `least_index`, see [`Promotion::run`].
-async fn complete(promotion: Promotion, least_index: u64, output: Output) -> Result<(), String> {
-    let summary = promotion.run(least_index, renewal(), &Progress::default()).await.map_err(|error| match error {
+/// Runs a promotion, and prints the state that the new cluster begins with. For `least`, see [`Promotion::run`].
+async fn complete(promotion: Promotion, least: &LogState, output: Output) -> Result<(), String> {
+    let summary = promotion.run(least, renewal(), &Progress::default()).await.map_err(|error| match error {
         BackupError::Refused(reason) => reason,
         error => format!("{error}. The promotion is not complete: run the command again."),
     })?;
@@ -232,16 +237,16 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
             forced("copy the last archived commits", copied)?;
         }
     }
-    complete(promotion, 0, output).await
+    complete(promotion, &LogState::default(), output).await
 }
 
 /// Stops the first region's writes, backs up its last commit, fences it and promotes.
 pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Result<(), String> {
-    let SwitchoverArguments { stores, old_log, secret, max_pause, abort } = arguments;
+    let SwitchoverArguments { stores, old_log, secret, max_pause, abort, force } = arguments;
     let (backups, log) = (stores.backups()?, ClusterArguments::new(old_log, secret).cluster()?.log()?);
     let switchover = Switchover { log: log.clone(), metadata: log, backups: backups.clone() };
     if abort {
-        let was_stopped = switchover.abort().await.map_err(message)?;
+        let was_stopped = switchover.abort(force).await.map_err(message)?;
         output.note(if was_stopped { "The first region accepts writes again." } else { "Writes were not stopped." });
         output.finish(&json!({ "aborted": was_stopped }));
         return Ok(());
@@ -268,8 +273,9 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     if is_fenced {
         output.note("The old store was fenced before. If `promote` did that, its log's last commits may be lost.");
         with_progress("copied", &progress, fencing.back_up(shell::clock_since_1970(), &progress)).await?;
+        let least = fencing.state().await.map_err(message)?;
         drop(fencing);
-        return complete(promotion, 0, output).await;
+        return complete(promotion, &least, output).await;
     }
     // While clients still write, so that the last backup has little to do.
     with_progress("copied", &progress, fencing.warm_up(shell::clock_since_1970(), &progress)).await?;
@@ -283,10 +289,10 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         drained = within(max_pause, switchover.drain(stop, &mut fencing, shell::clock_since_1970(), &progress)) => drained.map_err(message),
         signal = signals.next() => Err(format!("received {signal}")),
     };
-    let index = match drained {
-        Ok(index) => index,
+    let saved = match drained {
+        Ok(saved) => saved,
         Err(reason) => {
-            return Err(match switchover.abort().await {
+            return Err(match switchover.abort(false).await {
                 Ok(_) => format!("{reason}. The switchover is aborted, and the first region accepts writes again."),
                 Err(error) => format!(
                     "{reason}. Writes may still be stopped ({error}): run the command again, to resume or with --abort."
@@ -299,7 +305,7 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         fencing.fence().await.map_err(|error| format!("{error}. Writes stay stopped: run the command again."))?;
         // It may still be copying layers, which the last backup does not need.
         drop(fencing);
-        complete(promotion, index, output).await
+        complete(promotion, &saved, output).await
     };
     tokio::select! {
         outcome = rest => outcome,

@@ -1,6 +1,7 @@
 //! Backups as jobs of a long-running process, for the admin API. Their state lies in the stores; only their progress is in memory.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
@@ -32,6 +33,8 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A listing of backups waits this long for the cluster's own store.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+const PROMOTED: &str = "the backup store has been promoted, so another cluster may accept writes to this database: keep clients away \
+                        from this one, and fence it with `alluvium ctl promote --old-store`";
 
 /// The parts of a job that need the whole program.
 #[async_trait]
@@ -90,6 +93,8 @@ pub struct Service {
     backups: Option<(Backups, tokio::sync::Mutex<BackupWriter>)>,
     inspector: Arc<dyn Inspector>,
     jobs: Mutex<Vec<Job>>,
+    /// The continuous backup has found its store closed.
+    is_promoted: AtomicBool,
 }
 
 impl Service {
@@ -106,7 +111,15 @@ impl Service {
         });
         // A series that first appears with the value 1 has not increased, and would raise no alert.
         counter!("alluvium_backup_failures_total").increment(0);
-        Arc::new(Service { log, metadata, stores, backups, inspector, jobs: Mutex::default() })
+        Arc::new(Service {
+            log,
+            metadata,
+            stores,
+            backups,
+            inspector,
+            jobs: Mutex::default(),
+            is_promoted: AtomicBool::new(false),
+        })
     }
 
     fn now_us(&self) -> u64 {
@@ -126,6 +139,21 @@ impl Service {
     fn require(&self) -> Result<&(Backups, tokio::sync::Mutex<BackupWriter>), BackupError> {
         let reason = "there is no store for backups: start this process with --backup-to";
         self.backups.as_ref().ok_or_else(|| BackupError::Refused(reason.to_owned()))
+    }
+
+    /// The problem of a cluster whose store of continuous backups has become that of another cluster.
+    pub fn problem(&self) -> Option<&'static str> {
+        self.is_promoted.load(Ordering::Relaxed).then_some(PROMOTED)
+    }
+
+    /// Looks for that problem after a backup was refused, and records it once.
+    async fn check_promoted(&self) {
+        let Some(settings) = self.settings() else { return };
+        let is_closed = matches!(settings.store.read().await, Ok(Some((catalog, _))) if catalog.is_closed);
+        if is_closed && !self.is_promoted.swap(true, Ordering::Relaxed) {
+            tracing::error!("{PROMOTED}");
+            self.record(Event::error("backup.promoted", "backups", PROMOTED)).await;
+        }
     }
 
     /// The last job of each kind.
@@ -324,6 +352,9 @@ impl Service {
                     // One event for a series of failures.
                     Err(error) if !is_failing => self.record_failure("the continuous backup", error).await,
                     Err(_) => {}
+                }
+                if matches!(outcome, Err(BackupError::Refused(_))) {
+                    self.check_promoted().await;
                 }
                 is_failing = outcome.is_err();
             }

@@ -11,7 +11,7 @@ use crate::record::BackupRecord;
 /// Damaged objects that an error names.
 const MAX_NAMED: usize = 20;
 
-/// Reads all objects of a backup, by default the newest. The error names those that are missing or damaged, and the
+/// Reads all objects that a restore of a backup needs, by default of the newest. The error names those that are missing or damaged, and the
 /// catalog records them for later restores.
 pub async fn verify_objects(
     backups: &BackupStore,
@@ -93,8 +93,12 @@ async fn find_damage(
     progress: &Progress,
 ) -> Result<(Vec<String>, Vec<String>), BackupError> {
     let mut checks = Vec::new();
+    // Earlier pieces are only for a regional standby.
+    let tails = descriptor.image.tails().await?;
+    let is_needed =
+        |(stream, _, end): (u64, u64, u64)| tails.iter().any(|(of, from, _)| of.0 == stream && from.0 < end);
     for object in &descriptor.objects {
-        if !is_chosen(&object.key) {
+        if !is_chosen(&object.key) || !object.piece.is_none_or(is_needed) {
             continue;
         }
         checks.push(async move {

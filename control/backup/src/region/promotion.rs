@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence};
+use alluvium_logstore::archive::{LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence};
 use alluvium_storage::object::{SwapError, Versioned};
 
 use crate::Stores;
@@ -52,6 +52,11 @@ impl Fencing {
     /// Whether the old store is fenced. Changes nothing. [`BackupError::Refused`] if it is not the source of the backups.
     pub async fn is_fenced(&self) -> Result<bool, BackupError> {
         self.read().await.map(|(found, _)| found.fence > found.point.lineage.timeline)
+    }
+
+    /// The state of the old store's recovery point.
+    pub async fn state(&self) -> Result<LogState, BackupError> {
+        Ok(self.read().await?.0.point.state)
     }
 
     /// Fences the old store. May be repeated.
@@ -127,18 +132,19 @@ impl Promotion {
     }
 
     /// Closes the store for backups, and restores the newest one in place, which may be later than that of the plan. After an error
-    /// other than [`BackupError::Refused`], plan and run it again. Refused if that backup's recovery point is before the index `least`.
-    pub async fn run(self, least: u64, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
+    /// other than [`BackupError::Refused`], plan and run it again.
+    /// Refused if a stream of that backup ends before that of `least`.
+    pub async fn run(self, least: &LogState, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
         let Promotion { backups, mut restore } = self;
         // From here on no backup is added, so none that a regional standby has shown is left out.
         backups.close().await?;
-        let (newest, index) =
-            backups.open(None, true).await.map(|(record, found)| (record.id, found.image.point.state.index))?;
-        // Backups are ordered by the clocks of log nodes.
-        if index < least {
+        let (newest, state) =
+            backups.open(None, true).await.map(|(record, found)| (record.id, found.image.point.state))?;
+        // Backups are ordered by the clocks of log nodes, so the newest need not be the last.
+        if least.streams.iter().any(|(stream, found)| state.end(*stream) < found.end_lsn) {
             return Err(BackupError::Refused(format!(
-                "backup {newest} counts as the newest but lacks commits, because a clock was set back: no region accepts writes; \
-                 run `alluvium ctl disaster-recovery` on the old store, which has them all"
+                "backup {newest}, the newest, lacks commits of the old store, and no region accepts writes: run `alluvium ctl \
+                 disaster-recovery` on the old store to keep them, or `alluvium ctl promote` to give them up"
             )));
         }
         if restore.summary.backup != Some(newest) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::write_stop::WriteStop;
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore::archive::{Lineage, LogState};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::{BranchId, Lsn};
@@ -27,7 +27,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(3);
 /// A primary that has sent no heartbeat for this long is gone. One that has stopped counts as silent at once.
 const GONE_AFTER: Duration = Duration::from_millis(700);
 /// An abort waits this long for the store of backups, whose outage may be the reason for it.
-const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Backups that are made until one has the end of every stream. A primary that was starting may append before it sees the stop.
 const ROUNDS: usize = 3;
@@ -57,15 +57,15 @@ impl Switchover {
     }
 
     /// Fences the primaries, backs up all commits, and makes the stop final. It may be cancelled or repeated, and until it has succeeded,
-    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC. Returns the index of the
-    /// backup's recovery point.
+    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC. Returns the state
+    /// that the backup has.
     pub async fn drain(
         &self,
         stop: WriteStop,
         fencing: &mut Fencing,
         now_us: u64,
         progress: &Progress,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<LogState, BackupError> {
         for _ in 0..ROUNDS {
             let snapshot = Directory::new(self.metadata.clone()).load().await?;
             let live: Vec<_> =
@@ -89,7 +89,7 @@ impl Switchover {
                     "another command has aborted or completed this switchover".to_owned(),
                 ));
             }
-            return Ok(saved.index);
+            return Ok(saved);
         }
         Err(BackupError::Refused(
             "the newest backup still lacks commits: a compute of an earlier release keeps writing, or the clock was set back".to_owned(),
@@ -106,12 +106,21 @@ impl Switchover {
         Ok(self.log.acquire_epoch(branch).await?.end_lsn)
     }
 
-    /// Lets the first region write again. Returns whether writes were stopped. Refused once the stop is final, or the backups are
-    /// known to have been promoted.
-    pub async fn abort(&self) -> Result<bool, BackupError> {
+    /// Lets the first region write again. Returns whether writes were stopped. Refused once the stop is final or the backups have been
+    /// promoted. If their store cannot be asked, it fails unless `is_forced`.
+    pub async fn abort(&self, is_forced: bool) -> Result<bool, BackupError> {
         let Some(stop) = WriteStop::read(&*self.metadata).await? else { return Ok(false) };
-        let catalog = timeout(STORE_ANSWERS_WITHIN, self.backups.read()).await;
-        let is_promoted = matches!(catalog, Ok(Ok(Some((catalog, _)))) if catalog.is_closed);
+        let silent = |_| Err(BackupError::Unavailable("it does not answer".to_owned()));
+        let is_promoted = match timeout(STORE_ANSWERS_WITHIN, self.backups.read()).await.unwrap_or_else(silent) {
+            Ok(Some((catalog, _))) => catalog.is_closed,
+            _ if is_forced => false,
+            unknown => {
+                let cause = unknown.err().map_or_else(|| "it has no catalog".to_owned(), |error| error.to_string());
+                return Err(BackupError::Unavailable(format!(
+                    "the backup store may have been promoted: {cause}; if it has not, use --abort --force"
+                )));
+            }
+        };
         if is_promoted || !stop.revoke(&*self.metadata).await? {
             let reason = "the switchover cannot be aborted any more, because the other region may accept writes";
             return Err(BackupError::Refused(reason.to_owned()));
