@@ -257,6 +257,7 @@ impl Pass<'_> {
             }
             input = self.merge(input, derived);
         }
+        self.support_functions(&mut call.function, &input);
         input
     }
 

@@ -10,7 +10,10 @@ use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
 use alluvium_types::functions::strings::collation::{
     ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LIKE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
-use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
+use alluvium_types::functions::{
+    AggregateRef, AggregateSteps, Builtin, FunctionRef, Intrinsic, Overloads, Routine, RoutineBody, ScalarFunction,
+    field_function,
+};
 use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::{HashMap, HashSet};
 
@@ -68,6 +71,14 @@ pub(super) fn key_value(key: Scalar, data_type: DataType) -> Scalar {
 fn refuse(operand: &mut Scalar, error: &'static ScalarFunction, operation: &str) {
     let data_type = operand.data_type();
     wrap(operand, error, text(operation), data_type);
+}
+
+/// Gives the parameters of a user-defined function the collation of its arguments.
+fn collate_routine<F: Builtin>(function: &mut FunctionRef<F>, input: &Derivation) {
+    if let Some(routine) = function.as_routine().filter(|_| input.chosen().is_some()) {
+        let routine = Arc::new(Routine { collation: input.chosen(), ..Routine::clone(routine) });
+        FunctionRef::routine(&routine).into_iter().for_each(|collated| *function = collated);
+    }
 }
 
 impl<'a> Pass<'a> {
@@ -346,10 +357,7 @@ impl<'a> Pass<'a> {
         mut operands: Vec<&mut Scalar>,
         input: &Derivation,
     ) -> bool {
-        if let Some(routine) = function.as_routine().filter(|_| input.chosen().is_some()) {
-            let routine = Arc::new(Routine { collation: input.chosen(), ..Routine::clone(routine) });
-            FunctionRef::routine(&routine).into_iter().for_each(|collated| *function = collated);
-        }
+        collate_routine(function, input);
         match function.collation_use() {
             Some(CollationUse::Order) => return self.keys(operands, input, Need::Order),
             Some(CollationUse::Equality) => return self.keys(operands, input, Need::Equality),
@@ -368,6 +376,32 @@ impl<'a> Pass<'a> {
             _ => {}
         }
         false
+    }
+
+    /// Gives the support functions of a user-defined aggregate the collation of its arguments. A built-in one cannot take it.
+    pub fn support_functions(&mut self, aggregate: &mut AggregateRef, input: &Derivation) {
+        let Some(routine) = aggregate.as_routine() else { return };
+        let RoutineBody::Aggregate(Some(steps)) = &routine.body else { return };
+        let (mut transition, mut finish) = (steps.transition.clone(), steps.finish.clone());
+        let has_text = steps.types.iter().any(|of| may_hold_text(*of));
+        for step in std::iter::once(&mut transition).chain(&mut finish) {
+            let needs_collation = match step.collation_use().filter(|_| has_text) {
+                Some(CollationUse::Order) => self.rule(input, Need::Order).is_some(),
+                Some(CollationUse::Equality) => self.rule(input, Need::Equality).is_some(),
+                Some(_) => input.chosen().is_some() && self.rules(input).case.is_some(),
+                None => false,
+            };
+            if needs_collation {
+                let feature = format!("the built-in function {} in an aggregate of collated text", step.name());
+                self.fail(SqlError::unsupported(&feature).with_hint("Call it from a function in SQL."));
+            }
+            collate_routine(step, input);
+        }
+        let (types, initial) = (steps.types.clone(), steps.initial.clone());
+        let steps = AggregateSteps { transition, finish, final_extra: steps.final_extra, types, initial };
+        let body = RoutineBody::Aggregate(Some(Arc::new(steps)));
+        let routine = Arc::new(Routine { collation: input.chosen(), body, ..Routine::clone(routine) });
+        FunctionRef::routine(&routine).into_iter().for_each(|collated| *aggregate = collated);
     }
 
     fn require_deterministic(&mut self, operand: &mut Scalar, input: &Derivation, operation: &str) {
