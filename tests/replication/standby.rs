@@ -298,6 +298,8 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     WriteStop::begin(&log).await.expect("the log runs");
     let compute = cluster.compute.as_ref().expect("it runs");
     wait_for("the primary to stop", || !admin_get(compute, "/primary").contains("200 OK"));
+    let create_branch = format!("ctl branch create late --log {}", cluster.log.address(1));
+    assert_refused(&create_branch, "has stopped writes");
     let without_backups = format!("{} --abort", switchover.replace("/backups", "/away"));
     assert_refused(&without_backups, "may have been promoted");
     assert_says(&format!("{without_backups} --force"), "accepts writes again");

@@ -19,6 +19,7 @@ mod retention;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod write_stop;
 
 use std::sync::Arc;
 
@@ -67,6 +68,7 @@ type Answer = Result<Response, ErrorBody>;
 
 /// Every route of the API.
 pub fn router(admin: Admin) -> Router {
+    let admin = Arc::new(admin);
     Router::new()
         .route("/v1/openapi.json", get(|| std::future::ready(json(&document()))))
         .route("/v1/reference", get(|| std::future::ready(Html(REFERENCE))))
@@ -110,8 +112,9 @@ pub fn router(admin: Admin) -> Router {
         .route("/v1/operations", get(list_operations))
         .route("/v1/operations/{operation}", get(get_operation))
         .merge(backups::routes())
+        .route_layer(axum::middleware::from_fn_with_state(admin.clone(), write_stop::unless_stopped))
         .layer(axum::middleware::map_response(in_json))
-        .with_state(Arc::new(admin))
+        .with_state(admin)
 }
 
 /// Errors that the router itself gives, of a body that is too long, say, in the form of all others.

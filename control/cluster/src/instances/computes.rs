@@ -53,6 +53,11 @@ impl Computes {
         Computes { replicas_within: Some(replicas), ..self }
     }
 
+    /// Whether a switchover to another region has stopped writes.
+    pub async fn are_writes_stopped(&self) -> Result<bool, Refusal> {
+        Ok(crate::write_stop::WriteStop::read(&*self.metadata).await?.is_some())
+    }
+
     /// The cluster's cache nodes, and the sizes of its processes.
     pub fn memory(&self) -> MemoryDirectory {
         MemoryDirectory::new(self.log.clone(), self.metadata.clone())
