@@ -242,3 +242,13 @@ async fn a_loaded_table_is_analyzed_without_a_statement() {
     eventually("automatic ANALYZE", async || value(&admin, counted).await == "1").await;
     assert_eq!(value(&admin, analyzed).await, "true");
 }
+
+#[tokio::test]
+async fn the_live_rows_after_analyze_are_those_that_it_has_counted() {
+    let load = "CREATE TABLE counted (id int PRIMARY KEY, v int); INSERT INTO counted SELECT g, g FROM generate_series(1, 1000) g";
+    let (_server, admin) = Server::start(load).await;
+    for statement in ["DELETE FROM counted WHERE id > 990", "ANALYZE counted"] {
+        admin.batch_execute(statement).await.expect(statement);
+    }
+    assert_eq!(value(&admin, "SELECT n_live_tup FROM pg_stat_user_tables").await, "990");
+}

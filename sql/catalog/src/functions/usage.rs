@@ -93,10 +93,16 @@ pub(crate) fn transaction_usage(context: &EvalContext) -> HashMap<Oid, Counters>
     relations
 }
 
-/// The number of rows of a table, estimated from its tree.
+/// The number of rows of a table: that of the last ANALYZE, scaled by the growth of its tree since. Otherwise the tree's estimate.
 pub(crate) fn live_rows(table: &Table, information: &dyn SystemInformation) -> i64 {
-    let analysed = table.statistics.as_ref().map(|statistics| statistics.rows);
-    information.tree_rows(table.tree).or(analysed).map_or(0, |rows| rows as i64)
+    let rows = match (information.tree_rows(table.tree), &table.statistics) {
+        (Some(now), Some(analysed)) if analysed.fingerprint.estimated_rows > 0.0 && analysed.rows > 0.0 => {
+            analysed.rows * (now / analysed.fingerprint.estimated_rows)
+        }
+        (Some(now), _) => now,
+        (None, analysed) => analysed.as_ref().map_or(0.0, |analysed| analysed.rows),
+    };
+    rows.round() as i64
 }
 
 /// The time of the last run since the counters were reset.
