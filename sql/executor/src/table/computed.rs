@@ -105,7 +105,13 @@ pub(super) fn table_calls(table: &Table, generated: Option<&GeneratedColumns>, e
     }
     for index in table.indexes.iter().filter(|index| !index.is_plain()) {
         if let Ok(bound) = BoundIndex::of(index, table, eval) {
-            all.add(table, |column| index_reads(index, table, column, eval), &BuiltInCalls::of(&bound.lowered));
+            // Each entry holds the primary key.
+            let is_key = |column| table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&column));
+            all.add(
+                table,
+                |column| is_key(column) || index_reads(index, table, column, eval),
+                &BuiltInCalls::of(&bound.lowered),
+            );
         }
     }
     all
