@@ -21,6 +21,9 @@ pub struct Check {
     /// NOT ENFORCED: no row is checked. Implies `not_valid`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub not_enforced: bool,
+    /// It was declared as a column's NOT NULL with NOT VALID or NO INHERIT, which a column cannot record.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_not_null: bool,
 }
 
 /// A FOREIGN KEY constraint: every row's columns are NULL or the key of a row of another table.

@@ -29,6 +29,8 @@ pub(crate) enum ConstraintKind {
     NotNull(String),
     /// CHECK with NO INHERIT.
     PrivateCheck(Box<Expr>),
+    /// A check that stands for a column's NOT NULL.
+    NotNullCheck(Box<ConstraintKind>),
     ForeignKey(NewForeignKey),
     /// A check or a foreign key that is NOT ENFORCED.
     Unenforced(Box<ConstraintKind>),
@@ -40,6 +42,11 @@ impl ConstraintKind {
         if not_enforced { Self::Unenforced(Box::new(self)) } else { self }
     }
 
+    /// The same check, marked as standing for NOT NULL if `is_not_null`.
+    pub fn for_not_null(self, is_not_null: bool) -> Self {
+        if is_not_null { Self::NotNullCheck(Box::new(self)) } else { self }
+    }
+
     /// Its place among the constraints of a new table. Keys come first, so that a generated CHECK name never takes a key's.
     pub fn rank(&self) -> u8 {
         match self {
@@ -47,7 +54,7 @@ impl ConstraintKind {
             Self::Unique(..) | Self::Exclusion(..) => 1,
             Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => 2,
             Self::ForeignKey(_) => 3,
-            Self::Unenforced(kind) => kind.rank(),
+            Self::Unenforced(kind) | Self::NotNullCheck(kind) => kind.rank(),
         }
     }
 }
@@ -99,8 +106,8 @@ impl NewConstraint {
                 let condition = Box::new(ast::ExprKind::Is { operand, test, negated: true }.into());
                 // Only a check can hold for one table of a hierarchy, or for new rows alone.
                 match (is_private, constraint.attributes.not_valid) {
-                    (true, _) => ConstraintKind::PrivateCheck(condition),
-                    (false, true) => ConstraintKind::Check(condition),
+                    (true, _) => ConstraintKind::PrivateCheck(condition).for_not_null(true),
+                    (false, true) => ConstraintKind::Check(condition).for_not_null(true),
                     (false, false) => ConstraintKind::NotNull(column.to_owned()),
                 }
             }
@@ -186,6 +193,11 @@ impl DdlTransaction<'_> {
                 let at = crate::tables::alter_table::position(table, &column)?;
                 self.attach_not_null(table, at, constraint.name)?;
             }
+            ConstraintKind::NotNullCheck(kind) => {
+                let checks = table.checks.len();
+                self.attach_constraint(table, NewConstraint { name: constraint.name, kind: *kind })?;
+                table.checks[checks..].iter_mut().for_each(|own| own.is_not_null = true);
+            }
             ConstraintKind::Unenforced(kind) => {
                 let (checks, keys) = (table.checks.len(), table.foreign_keys.len());
                 self.attach_constraint(table, NewConstraint { name: constraint.name, kind: *kind })?;
@@ -240,7 +252,14 @@ impl DdlTransaction<'_> {
                 self.check_condition(&expression, table)?;
                 let name = self.check_name(table, constraint.name, column)?;
                 let oid = self.allocate_oid_in(table.oid)?;
-                table.checks.push(Check { oid, name, expression, not_valid: false, not_enforced: false });
+                table.checks.push(Check {
+                    oid,
+                    name,
+                    expression,
+                    not_valid: false,
+                    not_enforced: false,
+                    is_not_null: false,
+                });
             }
             ConstraintKind::Exclusion(written, deferral) => {
                 self.attach_exclusion(table, constraint.name, &written, deferral)?

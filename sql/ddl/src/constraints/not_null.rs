@@ -2,9 +2,11 @@
 //!
 //! A name is stored only if it was given, or can no longer be derived from the names of the table and the column. A derived name gives
 //! way to every other constraint: `CHECK (a IS NOT NULL)` is often named `t_a_not_null` on PostgreSQL 15.
+//!
+//! A constraint that is NOT VALID or NO INHERIT is stored as a marked check. Validation turns the former into that of the column.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::Table;
+use alluvium_catalog::{Table, class};
 
 use super::constraint::find_constraint;
 use crate::transaction::{DdlTransaction, generated_name};
@@ -38,6 +40,31 @@ pub(crate) fn with_stored_names(table: &Table) -> Table {
 }
 
 impl DdlTransaction<'_> {
+    /// Replaces the inheritable check that stands for a column's NOT NULL by the constraint itself. The column has no null.
+    pub(crate) fn settle_not_null(&mut self, table: &mut Table, at: usize) -> Result<()> {
+        let found = table.checks.iter().position(|check| {
+            check.is_not_null && check.expression.reads(at) && !table.inheritance.private_checks.contains(&check.oid)
+        });
+        let Some(found) = found.filter(|_| !table.columns[at].not_null) else { return Ok(()) };
+        let check = table.checks.remove(found);
+        (table.columns[at].not_null, table.columns[at].tuning.not_null_name) = (true, Some(check.name));
+        self.delete_comments(class::CONSTRAINT, check.oid)
+    }
+
+    /// Removes the checks that stand for a column's NOT NULL. 42P16 for an inherited one.
+    pub(crate) fn drop_not_null_checks(&mut self, table: &mut Table, at: usize) -> Result<()> {
+        while let Some(found) = table.checks.iter().position(|check| check.is_not_null && check.expression.reads(at)) {
+            let check = table.checks.remove(found);
+            if self.catalog.check_inheritance_count(table, &check.name) > 0 {
+                let message =
+                    format!("cannot drop inherited constraint \"{}\" of relation \"{}\"", check.name, table.name);
+                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            self.delete_comments(class::CONSTRAINT, check.oid)?;
+        }
+        Ok(())
+    }
+
     /// Marks a column of a descriptor NOT NULL. 42710 if the name is taken, and 55000 if the column's constraint has another.
     pub(crate) fn attach_not_null(&self, table: &mut Table, at: usize, name: Option<String>) -> Result<()> {
         let column = &table.columns[at];

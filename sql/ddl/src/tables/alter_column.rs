@@ -28,6 +28,7 @@ impl DdlTransaction<'_> {
             ColumnAction::SetNotNull(true) => {
                 self.next_step_at_newest()?;
                 self.validate_not_null(old, at)?;
+                self.settle_not_null(&mut table, at)?;
                 table.columns[at].not_null = true;
             }
             ColumnAction::SetNotNull(false) => {
@@ -44,6 +45,7 @@ impl DdlTransaction<'_> {
                 if column.identity.is_some() {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
                 }
+                self.drop_not_null_checks(&mut table, at)?;
                 table.columns[at].not_null = false;
                 table.columns[at].tuning.not_null_name = None;
             }

@@ -360,6 +360,17 @@ impl DdlTransaction<'_> {
         match found {
             FoundConstraint::Check(at) if old.checks[at].not_enforced => return Err(not_enforced()),
             FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_enforced => return Err(not_enforced()),
+            FoundConstraint::Check(at)
+                if old.checks[at].is_not_null
+                    && let Some((column, _)) =
+                        old.live_columns().find(|(column, _)| old.checks[at].expression.reads(*column)) =>
+            {
+                if old.checks[at].not_valid {
+                    self.validate_not_null(old, column)?;
+                }
+                table.checks[at].not_valid = false;
+                self.settle_not_null(&mut table, column)?;
+            }
             FoundConstraint::Check(at) if old.checks[at].not_valid => {
                 self.validate_check(old, &old.checks[at].name, &old.checks[at].expression)?;
                 table.checks[at].not_valid = false;

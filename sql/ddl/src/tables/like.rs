@@ -90,7 +90,10 @@ impl LikeClauses {
                         if is_private { ConstraintKind::PrivateCheck(expr) } else { ConstraintKind::Check(expr) };
                     work.attach_constraint(
                         table,
-                        NewConstraint { name: Some(check.name.clone()), kind: kind.lapsed(check.not_enforced) },
+                        NewConstraint {
+                            name: Some(check.name.clone()),
+                            kind: kind.for_not_null(check.is_not_null).lapsed(check.not_enforced),
+                        },
                     )?;
                     let copied = table.checks.last().map_or(0, |check| check.oid);
                     work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;

@@ -93,6 +93,7 @@ fn add_constraints(
                     expression,
                     not_valid,
                     not_enforced: false,
+                    is_not_null: false,
                 });
             }
             ConstraintKind::Key(key) if key.primary => {
