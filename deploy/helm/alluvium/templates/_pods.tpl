@@ -116,11 +116,14 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 
 {{/*
 The probes of a tier, with the key `ready` for the path of its readiness. Readiness paces rollouts and evictions, and routes nothing:
-the balancer has its own checks. Liveness asks for /metrics, which answers also while another tier is away.
+the balancer has its own checks. Liveness asks for /metrics, which answers also while another tier is away. Log nodes and page servers
+have no such probe: their peers take over from one that hangs, and on overloaded machines it would restart them all.
 */}}
 {{- define "alluvium.probes" -}}
 startupProbe: {httpGet: {path: /metrics, port: admin, scheme: HTTPS}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1800}
+{{- if not (has .tier (list "log" "pages")) }}
 livenessProbe: {httpGet: {path: /metrics, port: admin, scheme: HTTPS}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
+{{- end }}
 readinessProbe: {httpGet: {path: {{ .ready }}, port: admin, scheme: HTTPS}, periodSeconds: 2, timeoutSeconds: 2}
 {{- end }}
 
