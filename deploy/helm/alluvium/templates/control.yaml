@@ -26,6 +26,8 @@ spec:
           env: {{- include "alluvium.env" $tier | nindent 12 }}
           ports: [{name: admin, containerPort: 8430}]
           {{- include "alluvium.probes" $tier | nindent 10 }}
-          volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
+          volumeMounts: [{name: tmp, mountPath: /tmp}, {name: secrets, mountPath: /secrets, readOnly: true}]
       volumes:
+        {{- /* The verification of a backup starts a database from it there. */}}
+        - {name: tmp, emptyDir: {}}
         - {{- include "alluvium.secrets" $tier | nindent 10 }}
