@@ -61,7 +61,7 @@ def succeeds(*command):
     return True
 
 
-def wait_for(what, probe, seconds=120):
+def wait_for(what, probe, seconds=120, interval=0.3):
     """The first true result of `probe`. Errors count as false."""
     deadline = time.monotonic() + seconds
     while True:
@@ -72,7 +72,7 @@ def wait_for(what, probe, seconds=120):
             last = error
         if time.monotonic() > deadline:
             raise Failure(f"timed out waiting for {what}: {last}")
-        time.sleep(0.3)
+        time.sleep(interval)
 
 
 def run_drill(name, drill, cluster, options):

@@ -108,7 +108,7 @@ class Release(Clients):
                         raise Failure(f"{found['metadata']['name']}: {status}")
             return not any(pod["metadata"].get("deletionTimestamp") for pod in self.pods().values())
 
-        wait_for("the rollout", is_rolled_out, seconds=900)
+        wait_for("the rollout", is_rolled_out, seconds=900, interval=3)
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
 
@@ -169,14 +169,15 @@ class Release(Clients):
             self.signal([pod for pod in left if not is_gentle and pod["metadata"].get("deletionTimestamp")], signal.SIGKILL)
             return not left
 
-        wait_for("the pods to end", are_gone)
+        wait_for("the pods to end", are_gone, interval=2)
 
     def delete_claims(self, kept=()):
         claims = self.machines.get(f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims")["items"]
-        for claim in (claim for claim in claims if claim["metadata"]["name"] not in kept):
-            self.kubectl("delete", "persistentvolumeclaim", claim["metadata"]["name"])
-            if volume := claim["spec"].get("volumeName"):
-                shutil.rmtree(self.directory / "volumes" / volume)
+        volumes = {claim["metadata"]["name"]: claim["spec"].get("volumeName") for claim in claims if claim["metadata"]["name"] not in kept}
+        if volumes:
+            self.kubectl("delete", "persistentvolumeclaims", *volumes)
+        for volume in filter(None, volumes.values()):
+            shutil.rmtree(self.directory / "volumes" / volume)
 
     def remove_volumes(self):
         """After `crash`: deletes every volume but the store's, and the secrets. The operator has kept a copy of the encryption key."""
@@ -190,7 +191,7 @@ class Release(Clients):
         self.install()
         self.kubectl("wait", "--for=condition=Complete", "--timeout=5m", "jobs", "--all")
         self.kubectl("rollout", "status", f"deploy/{NAME}-balancer")
-        wait_for("the log nodes' refusal", lambda: "the object store holds a database" in self.kubectl("logs", f"{NAME}-log-1"), seconds=300)
+        wait_for("the log nodes' refusal", lambda: "run `alluvium ctl disaster-recovery`" in self.kubectl("logs", f"{NAME}-log-1"), seconds=300, interval=3)
         wait_for("control", lambda: self.ctl("--help"), seconds=300)
 
     def remove(self):
