@@ -167,6 +167,7 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     assert_eq!(ctl.run("shard split")["shardCount"], 2);
     ctl.refuses("shard scrub 9", "has no shard 9");
     ctl.refuses("forget cache nothing", "nothing");
+    ctl.refuses("standby", "is not a regional standby");
     ctl.refuses("disaster-recovery --yes", "the log is running");
     ctl.refuses("disaster-recovery --yes --from-dev data", "--from-dev cannot be used with --api");
 
