@@ -146,8 +146,7 @@ async fn start_cluster(directory: &Path, count: u64) -> (Vec<LogMember>, RemoteL
             election_seed: node_id,
             ..LogStoreConfig::new(data_dir)
         };
-        let credentials =
-            Credentials { cluster: "bench".to_owned(), token: Secret::default(), node_id, is_encrypted: false };
+        let credentials = Credentials { cluster: "bench".to_owned(), token: Secret::default(), node_id, keys: None };
         let config =
             MemberConfig { store, credentials, peers: peers.clone(), filtering: None, clock: None, archive: None };
         let member = tokio::task::block_in_place(|| LogMember::start(config)).expect("a member");

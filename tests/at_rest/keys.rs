@@ -187,19 +187,26 @@ async fn the_log_alone_keeps_out_processes_without_its_key() {
     let (marker, log) = ("qZ7xK2vW9jR4mT6y", nodes.client());
     log.compare_and_swap("marker", None, Some(marker.into())).await.expect("there is a leader");
 
-    // A node returns without its disk and its key, while the others are down.
-    (1..=3).for_each(|node| nodes.kill(node));
-    nodes.wipe(3);
-    let options = std::mem::take(&mut nodes.options);
-    nodes.start_node(3);
-    nodes.options = options;
-    (1..=2).for_each(|node| nodes.start_node(node));
-    nodes.wait_for("a leader", |_| true).await;
-    // Many attempts to join.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    // A node returns without its disk, and with no key or a wrong one, while the others are down.
     nodes.kill(3);
-    let has_marker = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).expect("a file")).contains(marker);
-    assert!(!files(&nodes.data_dir(3)).iter().any(has_marker));
+    for (own, member) in [("", "a node without a key"), (wrong.as_str(), "a node with a wrong key")] {
+        let incarnation = nodes.wait_for("a leader", |_| true).await.nodes[2].incarnation;
+        (1..=2).for_each(|node| nodes.kill(node));
+        nodes.wipe(3);
+        let options = std::mem::replace(&mut nodes.options, words(own).into_iter().map(str::to_owned).collect());
+        nodes.start_node(3);
+        nodes.options = options;
+        (1..=2).for_each(|node| nodes.start_node(node));
+        nodes.wait_for("a leader", |_| true).await;
+        // Many attempts to join.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        let status = nodes.wait_for("a leader", |_| true).await;
+        assert_eq!(status.nodes[2].incarnation, incarnation, "{member} has joined");
+        nodes.kill(3);
+        let has_marker =
+            |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).expect("a file")).contains(marker);
+        assert!(!files(&nodes.data_dir(3)).iter().any(has_marker));
+    }
 
     // The same while they run.
     nodes.wipe(3);

@@ -10,7 +10,7 @@ use alluvium_cluster::{log_keys, log_zones};
 use alluvium_control::status::{ClusterStatus, StatusSource};
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
-use alluvium_logstore::stream::Credentials;
+use alluvium_logstore::stream::{Credentials, NodeKeys};
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
@@ -159,7 +159,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
     let admin_port = admin::Port::of_tier(admin_listener, &token);
-    let credentials = Credentials { cluster: cluster.cluster_id, token, node_id, is_encrypted: ring.is_some() };
+    let keys = ring.zip(encryption.masters()?).map(|(ring, masters)| NodeKeys { ring, masters });
+    let credentials = Credentials { cluster: cluster.cluster_id, token, node_id, keys: keys.clone() };
     let config = MemberConfig {
         store,
         credentials: credentials.clone(),
@@ -173,7 +174,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
-    if let Some((ring, masters)) = ring.zip(encryption.masters()?) {
+    if let Some(NodeKeys { ring, masters }) = keys {
         let follower = log_keys::Follower { node: node_id, ring, masters, metadata: leader.clone() };
         tokio::spawn(follower.run(member.store().clone()));
     }
@@ -205,8 +206,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     ended
 }
 
-/// Refuses a new node whose key does not fit a cluster that runs, while its directory is still empty. If none answers now, the
-/// handshake between the nodes keeps this one out later.
+/// Refuses a new node whose key does not fit a cluster that runs, while its directory is still empty. If none answers now, this
+/// one stays blank until it finds a node whose key it has.
 async fn check_key_against_peers(
     encryption: &EncryptionArguments,
     token: &Secret,

@@ -29,6 +29,7 @@ use alluvium_transport::secret::Secret;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
 use self::join::{JoinAction, PeerAnswer};
@@ -45,8 +46,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 /// Between checks whether this node is still wanted.
 const CHECK_PAUSE: Duration = Duration::from_secs(5);
-/// The reason why a node is not in yet is told this often.
-const REMINDER_ATTEMPTS: u32 = 50;
+/// The reason why a node is not in yet is logged this often, however long an attempt takes.
+const REMIND_EVERY: Duration = Duration::from_secs(10);
 
 /// Settings of a member.
 #[derive(Clone)]
@@ -86,7 +87,7 @@ impl LogMember {
         if config.credentials.node_id != node {
             return invalid("the node ID in the credentials must match node_id".to_owned());
         }
-        if config.credentials.is_encrypted != config.store.keys.is_some() {
+        if config.credentials.keys.is_some() != config.store.keys.is_some() {
             return invalid("the credentials must say whether the log has keys".to_owned());
         }
         let Some(address) = config.peers.get(&node).cloned() else {
@@ -190,6 +191,21 @@ pub(crate) async fn ask_view(address: &str, credentials: &Credentials) -> Result
     }
 }
 
+/// The time of the last warning about failed attempts, or of the first failure.
+#[derive(Default)]
+struct Reminder(Option<Instant>);
+
+impl Reminder {
+    /// Notes a failure at `now`, and returns whether to warn of it.
+    fn is_due(&mut self, now: Instant) -> bool {
+        let is_due = now >= *self.0.get_or_insert(now) + REMIND_EVERY;
+        if is_due {
+            self.0 = Some(now);
+        }
+        is_due
+    }
+}
+
 struct Joining {
     store: Weak<LogStore>,
     credentials: Credentials,
@@ -203,7 +219,7 @@ struct Joining {
 impl Joining {
     /// Gets this node in, and then watches that it stays in. Returns why it may not.
     async fn run(self) -> String {
-        let mut attempts: u32 = 0;
+        let mut reminder = Reminder::default();
         loop {
             let Some(store) = self.store.upgrade() else { return "the log node has stopped".to_owned() };
             let Ok(view) = store.view().await else { return "the log node has stopped".to_owned() };
@@ -211,16 +227,15 @@ impl Joining {
             drop(store);
             let pause = match outcome {
                 Ok(()) => {
-                    attempts = 0;
+                    reminder = Reminder::default();
                     CHECK_PAUSE
                 }
                 // A node that has a log and is refused can never join again.
                 Err(LogError::Invalid { reason }) if !view.is_blank => return reason,
                 Err(error) => {
-                    if attempts.is_multiple_of(REMINDER_ATTEMPTS) && attempts > 0 {
+                    if reminder.is_due(Instant::now()) {
                         tracing::warn!(reason = %error, "this log node is not part of its cluster yet");
                     }
-                    attempts = attempts.wrapping_add(1);
                     JOIN_PAUSE
                 }
             };
@@ -232,9 +247,10 @@ impl Joining {
     async fn enter(&self, store: &LogStore, view: &ClusterView) -> Result<(), LogError> {
         let others = self.peers.iter().filter(|(node, _)| **node != self.node);
         let asked = others.map(|(&node, address)| async move {
-            let answer = ask_view(address, &self.credentials).await;
-            let answer = answer.map(|peer| PeerAnswer { raft_id: peer.raft_id, is_blank: peer.is_blank });
-            (node, answer.map_err(|error| error.to_string()))
+            let answer = ask_view(address, &self.credentials).await.map_err(|error| error.to_string());
+            // A peer with another key counts as silent, so this node neither joins it nor begins a cluster with it.
+            let answer = answer.and_then(|peer| self.credentials.check_master_key(peer.master_key).map(|()| peer));
+            (node, answer.map(|peer| PeerAnswer { raft_id: peer.raft_id, is_blank: peer.is_blank }))
         });
         let answers = futures::future::join_all(asked).await.into_iter().collect();
         match join::enter(&self.credentials.cluster, self.raft_id, &self.peers, &answers) {
@@ -297,5 +313,20 @@ impl Joining {
             position += 1;
         }
         Err(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_attempts_do_not_delay_the_reason_for_a_wait() {
+        for attempt_seconds in [1, 5, 10] {
+            let (mut reminder, begun) = (Reminder::default(), Instant::now());
+            let failures = (0..=30).step_by(attempt_seconds);
+            let warned: Vec<u64> = failures.filter(|at| reminder.is_due(begun + Duration::from_secs(*at))).collect();
+            assert_eq!(warned, [10, 20, 30]);
+        }
     }
 }

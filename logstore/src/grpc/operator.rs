@@ -57,7 +57,7 @@ pub struct Operator {
 impl Operator {
     /// Speaks to the cluster through the nodes at `addresses`; some of them are enough.
     pub fn new(cluster: String, token: Secret, addresses: Vec<String>) -> Operator {
-        Operator { credentials: Credentials { cluster, token, node_id: 0, is_encrypted: false }, addresses }
+        Operator { credentials: Credentials { cluster, token, node_id: 0, keys: None }, addresses }
     }
 
     /// The leader's view.

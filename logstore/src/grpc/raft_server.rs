@@ -91,6 +91,7 @@ impl RaftService for RaftServer {
             last_index: view.last_index,
             committed_index: view.committed_index,
             failure: None,
+            master_key: self.credentials.master_key(),
         }))
     }
 

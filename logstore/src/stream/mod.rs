@@ -33,7 +33,7 @@ use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::{Protocol, TierStream};
 pub(crate) use append::{Append, AppendStream, Queued, Writer};
 pub(crate) use connection::Connection;
-pub use peers::{Credentials, PeerTransport};
+pub use peers::{Credentials, NodeKeys, PeerTransport};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 pub(crate) use versions::NODE_AND_CLIENT;

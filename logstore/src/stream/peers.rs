@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_proto::logstore as wire;
+use alluvium_storage::encryption::{Fingerprint, MasterKeys};
+use alluvium_storage::object::KeyRing;
 use alluvium_transport::secret::{MISMATCH, Secret};
 use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use alluvium_transport::versions::{Parties, Versions};
@@ -48,8 +50,17 @@ pub struct Credentials {
     pub token: Secret,
     /// This node's number; zero for an operator.
     pub node_id: u64,
-    /// This node encrypts its log. Nodes that differ in this refuse each other, so entries never reach a disk in plain text.
-    pub is_encrypted: bool,
+    /// The keys of an encrypted log. Nodes with and without keys refuse each other, so entries never reach a disk in plain text.
+    pub keys: Option<NodeKeys>,
+}
+
+/// The keys of a node whose log is encrypted.
+#[derive(Clone, Debug)]
+pub struct NodeKeys {
+    /// The ring beside its log, which has been read.
+    pub ring: Arc<KeyRing>,
+    /// The keys that the ring was opened with.
+    pub masters: MasterKeys,
 }
 
 impl Credentials {
@@ -60,7 +71,23 @@ impl Credentials {
             node_id: self.node_id,
             version: PEER_VERSIONS.newest,
             lowest_version: PEER_VERSIONS.lowest,
-            is_encrypted: self.is_encrypted,
+            is_encrypted: self.keys.is_some(),
+        }
+    }
+
+    /// The fingerprint of the master key that wraps this node's ring.
+    pub(crate) fn master_key(&self) -> Option<u64> {
+        Some(self.keys.as_ref()?.ring.status()?.master.0)
+    }
+
+    /// Checks that this node has the [`Credentials::master_key`] of a peer. Only a blank node must: a member has opened its own
+    /// ring, and may be a rotation behind.
+    pub(crate) fn check_master_key(&self, of_peer: Option<u64>) -> Result<(), String> {
+        match self.keys.as_ref().zip(of_peer.map(Fingerprint)) {
+            Some((own, needed)) if !own.masters.fingerprints().contains(&needed) => Err(format!(
+                "wrong encryption key: that node has the key {needed}; empty the directory of the node whose key is wrong"
+            )),
+            _ => Ok(()),
         }
     }
 
@@ -77,8 +104,8 @@ impl Credentials {
             node => format!("log node {node}"),
         };
         let own = format!("log node {}", self.node_id);
-        if shown.node_id != 0 && shown.is_encrypted != self.is_encrypted {
-            let (with, without) = if self.is_encrypted { (own, other) } else { (other, own) };
+        if shown.node_id != 0 && shown.is_encrypted != self.keys.is_some() {
+            let (with, without) = if shown.is_encrypted { (other, own) } else { (own, other) };
             return Err(format!("{with} has an encryption key and {without} has none; all nodes need one, or none"));
         }
         let parties = Parties { own: &own, other: &other, protocol: PEER_PROTOCOL };

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_proto::logstore as wire;
+use alluvium_storage::object::{KeyRing, ObjectStore, RetryPolicy};
+use alluvium_storage::testing::master_keys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use alluvium_transport::secret::Secret;
 use alluvium_transport::versions::Versions;
@@ -23,7 +25,7 @@ use crate::grpc::{RemoteConfig, RemoteLog};
 use crate::{LogStore, LogStoreConfig};
 
 fn credentials(cluster: &str, token: &str) -> Credentials {
-    Credentials { cluster: cluster.to_owned(), token: Secret::new(token), node_id: 2, is_encrypted: false }
+    Credentials { cluster: cluster.to_owned(), token: Secret::new(token), node_id: 2, keys: None }
 }
 
 /// A node that takes peers of cluster "c" with token "t", and where it listens. Nothing goes to gRPC.
@@ -330,7 +332,9 @@ async fn connections_beyond_the_limit_are_closed_until_others_end() {
 #[test]
 fn nodes_with_and_without_a_key_refuse_each_other() {
     let plain = credentials("c", "t");
-    let encrypted = Credentials { node_id: 1, is_encrypted: true, ..plain.clone() };
+    let (store, masters) = (ObjectStore::memory(RetryPolicy::none()), master_keys(&[1]));
+    let keys = NodeKeys { ring: Arc::new(KeyRing::new(&store, "memory", masters.clone())), masters };
+    let encrypted = Credentials { node_id: 1, keys: Some(keys), ..plain.clone() };
     for (own, other) in [(&plain, &encrypted), (&encrypted, &plain)] {
         let refusal = own.check(&other.introduction()).expect_err("they differ");
         assert!(refusal.starts_with("log node 1 has an encryption key and log node 2 has none"), "{refusal}");

@@ -112,8 +112,7 @@ async fn every_call_and_every_refusal_crosses_the_wire() {
 async fn nodes_without_a_version_in_common_do_not_talk() {
     let directory = tempfile::tempdir().expect("tempdir");
     let store = std::sync::Arc::new(LogStore::open(LogStoreConfig::new(directory.path())).expect("open"));
-    let credentials =
-        Credentials { cluster: "one".to_owned(), token: Secret::default(), node_id: 1, is_encrypted: false };
+    let credentials = Credentials { cluster: "one".to_owned(), token: Secret::default(), node_id: 1, keys: None };
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
     let server = tonic::transport::Server::builder().add_service(RaftServer::service(store, credentials));
@@ -180,7 +179,7 @@ async fn clients_show_the_clusters_secret() {
     let address = listener.local_addr().expect("address").to_string();
     let secret = Secret::new("they all know it");
     let service = secret.asked_by(LogServer::service(&store, None, None));
-    let credentials = Credentials { cluster: "one".to_owned(), token: secret.clone(), node_id: 1, is_encrypted: false };
+    let credentials = Credentials { cluster: "one".to_owned(), token: secret.clone(), node_id: 1, keys: None };
     let incoming = crate::stream::incoming(listener, &store, Some(credentials));
     tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
     let client = |secret| {

@@ -26,7 +26,7 @@ async fn only_the_clusters_certificates_are_taken() {
     let store = LogStore::open(LogStoreConfig::new(directory.path())).expect("open");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound").to_string();
-    let credentials = Credentials { cluster: "c".to_owned(), token: secret(&ours), node_id: 1, is_encrypted: false };
+    let credentials = Credentials { cluster: "c".to_owned(), token: secret(&ours), node_id: 1, keys: None };
     let service = crate::grpc::LogServer::service(&store, None, None);
     let calls = incoming(listener, &store, Some(credentials));
     tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(calls));
