@@ -183,6 +183,11 @@ async fn the_log_alone_keeps_out_processes_without_its_key() {
     let compute = format!("compute {PORTS} --log {} --temp-dir {root}/compute", nodes.addresses().join(","));
     assert_refused(&compute, "the cluster is encrypted");
     assert_refused(&format!("{compute} {wrong}"), "wrong encryption key");
+    // An empty store would take any key, or none.
+    let pages = format!("pageserver {PORTS} --log {} --store file://{root}/objects", nodes.addresses().join(","));
+    assert_refused(&format!("{pages} --data-dir {root}/pages"), "the cluster is encrypted");
+    assert_refused(&format!("{pages} --data-dir {root}/pages {wrong}"), "wrong encryption key");
+    assert!(contents(&path.join("objects")).is_empty());
     nodes.wait_in_sync(&[1, 2, 3]).await;
     let (marker, log) = ("qZ7xK2vW9jR4mT6y", nodes.client());
     log.compare_and_swap("marker", None, Some(marker.into())).await.expect("there is a leader");

@@ -24,8 +24,10 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const REFRESH_EVERY: Duration = Duration::from_secs(10);
 /// A store that takes longer to show its ring is away. The key is then checked at its first use.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// Pause between two questions to a log that does not answer, or has not published its keys.
+/// Pause between two questions to a log that has not published its keys.
 const ASK_LOG_EVERY: Duration = Duration::from_millis(50);
+/// Further pause after a question that the log has not answered.
+const LOG_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The source of the master keys. An empty variable names none.
 #[derive(Args, Clone, Default)]
@@ -169,7 +171,10 @@ impl EncryptionArguments {
                         }
                     }
                 },
-                Err(refusal) if refusal.kind == RefusalKind::Unavailable => {}
+                Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
+                    tracing::warn!(error = %refusal, "waiting for the log service");
+                    tokio::time::sleep(LOG_RETRY_PAUSE).await;
+                }
                 Err(refusal) => return Err(refusal.to_string()),
             }
             tokio::time::sleep(ASK_LOG_EVERY).await;

@@ -191,8 +191,16 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let routes = alluvium_pageserver::grpc::routes(pages.clone(), offers, &cluster.secret);
     let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
     tokio::spawn(agent.watch_branches());
-    let (stop, stopped) = watch::channel(false);
-    let mut taking_part = tokio::spawn(agent.run(layout, stopped));
+    let (stop, mut stopped) = watch::channel(false);
+    let (encryption, keys_of_log) = (arguments.store.s3.encryption, cluster.log()?);
+    let mut taking_part = tokio::spawn(async move {
+        // An empty store accepts any key or none, and the agent's first write would fix that for good.
+        tokio::select! {
+            checked = encryption.check_against_log(&keys_of_log) => checked?,
+            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+        }
+        agent.run(layout, stopped).await.map_err(|error| error.to_string())
+    });
     let own = pages.clone();
     let tiers = Tiers {
         pages: Some(pages.clone()),
@@ -212,13 +220,13 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         signal = signals.next() => tracing::info!("received {signal}: shutting down"),
         ended = &mut serving => return Err(format!("the page server has stopped serving requests: {ended:?}")),
         ended = &mut taking_part => return match ended {
-            Ok(Err(error)) => Err(error.to_string()),
+            Ok(Err(reason)) => Err(reason),
             _ => Err("the page server is shutting down: it unexpectedly stopped reporting to the cluster".to_owned()),
         },
     }
     stop.send_replace(true);
     match taking_part.await {
-        Ok(outcome) => outcome.map_err(|error| error.to_string())?,
+        Ok(outcome) => outcome?,
         Err(error) => return Err(format!("cannot deregister from the cluster: {error}")),
     }
     // Computes keep their streams open as long as they live: these are cut off.
