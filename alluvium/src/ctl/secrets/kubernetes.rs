@@ -225,6 +225,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_response_beyond_the_limit_does_not_pass_for_a_missing_secret() {
+        let (secret, objects) = serve().await;
+        let of_length = |bytes: usize| json!({ "x": "x".repeat(bytes - r#"{"x":""}"#.len()) });
+        objects.lock().unwrap().insert("/secrets/db".to_owned(), of_length(MAX_RESPONSE_BYTES));
+        assert!(secret.call(Method::GET, "secrets/db", None).await.unwrap().is_some());
+        objects.lock().unwrap().insert("/secrets/db".to_owned(), of_length(MAX_RESPONSE_BYTES + 1));
+        assert!(job(&secret, &[ENCRYPTION_KEY], "new", || ()).await.unwrap_err().contains("exceeds"));
+        assert!(objects.lock().unwrap()["/secrets/db"]["data"].is_null());
+    }
+
+    #[tokio::test]
     async fn no_key_is_generated_for_an_existing_database() {
         let (secret, objects) = serve().await;
         objects.lock().unwrap().insert("/persistentvolumeclaims/log".to_owned(), json!({}));
