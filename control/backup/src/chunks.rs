@@ -4,7 +4,7 @@
 //! the chunks around it. A chunk is named by its SHA-256. The descriptor's own object then is a frame of one part: these hashes.
 //! Each of these objects holds its contents twice, because its loss would be that of a whole backup, or of many.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use alluvium_storage::object::{ObjectStore, duplicated};
 use bytes::Bytes;
@@ -18,6 +18,9 @@ use crate::error::BackupError;
 /// The least, the mean and the greatest size of a chunk. A descriptor up to the greatest is stored whole.
 const CHUNK_BYTES: [usize; 3] = [16 << 10, 64 << 10, 256 << 10];
 const HASH_BYTES: usize = 32;
+
+/// The contents of chunks, by their keys.
+pub(crate) type KnownChunks = HashMap<String, Bytes>;
 
 fn chunk_key(hash: &[u8]) -> String {
     hash.iter().fold("backup/descriptors/chunks/".to_owned(), |key, byte| format!("{key}{byte:02x}"))
@@ -51,17 +54,25 @@ pub(crate) async fn write(
     Ok(keys)
 }
 
-/// The descriptor that [`write()`] has stored, and the keys of its chunks.
-pub(crate) async fn read(store: &ObjectStore, key: &str) -> Result<(Bytes, HashSet<String>), BackupError> {
+/// The descriptor that [`write()`] has stored, and its chunks. Those in `known` are not downloaded.
+pub(crate) async fn read(
+    store: &ObjectStore,
+    key: &str,
+    known: &KnownChunks,
+) -> Result<(Bytes, KnownChunks), BackupError> {
     let object = sound_copy(key, &store.get(key).await?)?;
-    let [hashes] = &unframe(key, object.clone())?[..] else { return Ok((object, HashSet::new())) };
-    let chunks = concurrently(SMALL_REQUESTS, hashes.chunks(HASH_BYTES).map(|hash| read_chunk(store, hash)).collect());
-    Ok((chunks.await?.concat().into(), hashes.chunks(HASH_BYTES).map(chunk_key).collect()))
+    let [hashes] = &unframe(key, object.clone())?[..] else { return Ok((object, KnownChunks::new())) };
+    let keys: Vec<String> = hashes.chunks(HASH_BYTES).map(chunk_key).collect();
+    let missing: Vec<&String> = keys.iter().filter(|key| !known.contains_key(*key)).collect();
+    let fetched = concurrently(SMALL_REQUESTS, missing.iter().map(|key| read_chunk(store, key)).collect()).await?;
+    let mut chunks: KnownChunks = missing.into_iter().cloned().zip(fetched).collect();
+    chunks.extend(keys.iter().filter_map(|key| Some((key.clone(), known.get(key)?.clone()))));
+    let parts: Vec<&[u8]> = keys.iter().map(|key| &chunks[key][..]).collect();
+    Ok((parts.concat().into(), chunks))
 }
 
-async fn read_chunk(store: &ObjectStore, hash: &[u8]) -> Result<Bytes, BackupError> {
-    let key = chunk_key(hash);
-    sound_chunk(&key, &store.get(&key).await?).ok_or_else(|| BackupError::damaged(&key, "it fails its checksum"))
+async fn read_chunk(store: &ObjectStore, key: &str) -> Result<Bytes, BackupError> {
+    sound_chunk(key, &store.get(key).await?).ok_or_else(|| BackupError::damaged(key, "it fails its checksum"))
 }
 
 /// The copy in a chunk's object that has the hash in its key.

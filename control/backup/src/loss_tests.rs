@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore::archive::{
+    ArchiveId, ArchivedRange, Lineage, LogState, Piece, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage,
+    piece_key,
+};
+use alluvium_logstore::client::{LogChunk, LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord, MAIN_BRANCH, MAIN_NAME};
@@ -15,7 +18,7 @@ use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 use futures::future::pending;
 use futures::stream::BoxStream;
@@ -114,12 +117,68 @@ async fn a_continuous_backup_does_not_wait_for_new_layers() {
     for (bytes, begin, stands_in) in [(most, END, true), (most + 1, END, false), (most, END.advance(1), false)] {
         let (mut fresh, end) = (earlier.clone(), END.advance(bytes));
         fresh.point.state.streams.entry(MAIN_BRANCH).or_default().end_lsn = end;
-        let range =
-            alluvium_logstore::archive::ArchivedRange { archive: alluvium_logstore::archive::ArchiveId(1), begin, end };
-        fresh.point.ranges.insert(MAIN_BRANCH, range);
+        fresh.point.ranges.insert(MAIN_BRANCH, ArchivedRange { archive: ArchiveId(1), begin, end });
         fresh.manifests[0].durable_lsn = end;
         assert_eq!(crate::layers::can_stand_in(&earlier, &fresh).await, Ok(stands_in), "{bytes} bytes from {begin}");
     }
+}
+
+/// Archives `bytes` of log after [`END`], which the layers then hold as well.
+async fn append_and_flush(store: &ObjectStore, bytes: u64) {
+    let (archive, end, zeros) = (ArchiveId(1), END.advance(bytes), Bytes::from(vec![0; 1 << 20]));
+    for start_lsn in (END.0..end.0).step_by(zeros.len()).map(Lsn) {
+        let bytes = zeros.slice(..zeros.len().min(end.since(start_lsn) as usize));
+        let piece = Piece { branch: MAIN_BRANCH, chunks: vec![LogChunk { start_lsn, epoch: Epoch(1), bytes }] };
+        store.put(&piece_key(archive, MAIN_BRANCH, start_lsn), piece.encode(archive)).await.unwrap();
+    }
+    let (mut found, version) = RecoveryObject::read(store).await.unwrap().unwrap();
+    found.point.state.streams.entry(MAIN_BRANCH).or_default().end_lsn = end;
+    found.point.ranges.insert(MAIN_BRANCH, ArchivedRange { archive, begin: END, end });
+    found.swap(store, Some(&version)).await.unwrap();
+    let key = key_of(MAIN_BRANCH, ShardId(0));
+    let stored = store.read_versioned(&key).await.unwrap().unwrap();
+    let manifest = Manifest { durable_lsn: end, ..Manifest::decode(&stored.bytes).unwrap() };
+    store.swap(&key, Some(&stored), manifest.encode()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_backup_has_a_bounded_amount_of_log_for_a_standby_alone() {
+    let most = crate::writer::MAX_BRIDGE_BYTES;
+    for (bytes, begin) in [(most, Some(END)), (most + 1, None)] {
+        let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
+        let mut writer = BackupWriter::new(source.clone(), backups.clone(), Duration::from_secs(1));
+        writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+        append_and_flush(&source.objects, bytes).await;
+        let record = writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+        let point = backups.open(Some(record.id), false).await.unwrap().1.image.point;
+        assert_eq!(point.state.end(MAIN_BRANCH), END.advance(bytes));
+        assert_eq!(point.ranges.get(&MAIN_BRANCH).map(|range| range.begin), begin);
+        assert_eq!(record.copied_bytes > 0, begin.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn garbage_collection_reads_each_descriptor_once() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let mut writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1), Duration::from_secs(1));
+    // The first backup stays, as the first of its hour. Each later one replaces the one before.
+    let mut layers_after = async |numbers: std::ops::Range<u64>| {
+        set_layers(&source.objects, numbers).await;
+        // The first backup defers the new layers, and an object goes at the second collection that finds it unneeded.
+        let (soon, later) = (Duration::from_secs(1), crate::writer::COLLECT_EVERY);
+        for pause in [soon, soon, later, later] {
+            tokio::time::sleep(pause).await;
+            writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+        }
+        target.list("branches/1/shards/0/layers").await.unwrap().len()
+    };
+    assert_eq!(layers_after(2..4).await, 2);
+    let sound = target.get("backup/descriptors/1").await.unwrap();
+    truncate(&target, "backup/descriptors/1", 3).await;
+    assert_eq!(layers_after(4..7).await, 2 + 3);
+    assert_eq!(layers_after(7..8).await, 2 + 1);
+    target.put("backup/descriptors/1", sound).await.unwrap();
+    verify_objects(&BackupStore::new(target.clone(), 2), Some(1), &Progress::default()).await.unwrap();
 }
 
 #[tokio::test]

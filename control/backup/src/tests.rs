@@ -1,5 +1,6 @@
 //! The formats and the retention. Whole restores and backups are tested in the simulator and with processes.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
@@ -11,7 +12,7 @@ use alluvium_storage::{BranchId, Epoch, Lsn, ShardId};
 use bytes::Bytes;
 
 use crate::catalog::Catalog;
-use crate::chunks;
+use crate::chunks::{self, KnownChunks};
 use crate::descriptor::{Descriptor, StoredObject};
 use crate::image::Image;
 use crate::record::{BackupKind, BackupRecord};
@@ -100,7 +101,7 @@ fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
 }
 
 #[tokio::test]
-async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
+async fn the_next_descriptor_of_a_large_database_writes_and_reads_few_chunks() {
     let store = alluvium_storage::object::ObjectStore::memory(alluvium_storage::object::RetryPolicy::none());
     let descriptor = |numbers: std::ops::Range<u64>| {
         let object = |number: u64| {
@@ -124,12 +125,20 @@ async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
     let second = chunks::write(&store, "two", next.clone(), &first).await.unwrap();
     let written = store.list("backup/descriptors/chunks").await.unwrap().len() - first.len();
     assert!(first.len() > 20 && written <= 4, "{written} chunks after {}", first.len());
-    assert_eq!(chunks::read(&store, "two").await.unwrap(), (next, second.clone()));
+    let none = KnownChunks::new();
+    let (bytes, read) = chunks::read(&store, "two", &none).await.unwrap();
+    assert!(bytes == next && second == read.keys().cloned().collect::<HashSet<_>>());
+    let (_, known) = chunks::read(&store, "one", &none).await.unwrap();
 
     let shared = first.intersection(&second).next().unwrap();
     let sound = store.get(shared).await.unwrap();
     store.put(shared, [&[!sound[0]], &sound[1..]].concat().into()).await.unwrap();
-    assert!(chunks::read(&store, "two").await.is_ok());
+    assert!(chunks::read(&store, "two", &none).await.is_ok());
     store.put(shared, Bytes::from_static(b"other bytes")).await.unwrap();
-    assert!(chunks::read(&store, "two").await.is_err_and(|error| error.to_string().contains(shared)));
+    assert!(chunks::read(&store, "two", &none).await.is_err_and(|error| error.to_string().contains(shared)));
+
+    for key in &first {
+        store.delete(key).await.unwrap();
+    }
+    assert_eq!(chunks::read(&store, "two", &known).await.unwrap(), (next, read));
 }

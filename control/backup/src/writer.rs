@@ -25,7 +25,7 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::counter;
 use tokio::time::Instant;
 
-use crate::catalog::{BackupStore, Catalog, MORE_SUSPECTS};
+use crate::catalog::{BackupStore, Catalog, MORE_SUSPECTS, References};
 use crate::copy::Progress;
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
@@ -44,9 +44,9 @@ const ROUNDS_UNTIL_LOST: usize = 3;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a restore
 /// from a backup that has just been replaced has at least this long.
-const COLLECT_EVERY: Duration = Duration::from_secs(600);
+pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(600);
 /// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
-const MAX_BRIDGE_BYTES: u64 = 128 << 20;
+pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
 
 /// The objects that the store of backups is known to have.
 #[derive(Default)]
@@ -79,6 +79,7 @@ pub struct BackupWriter {
     base: Option<Image>,
     /// The last garbage collection, and the unneeded objects that it left.
     collected: Option<(Instant, HashSet<String>)>,
+    references: References,
     /// The damage that has failed the backups since the last complete one. It has one event.
     reported: Option<String>,
 }
@@ -96,6 +97,7 @@ impl BackupWriter {
             manifests,
             base: None,
             collected: None,
+            references: References::default(),
             reported: None,
         }
     }
@@ -303,7 +305,9 @@ impl BackupWriter {
 
     async fn collect_garbage(&mut self, kind: BackupKind) -> Result<(), BackupError> {
         let suspects = match (kind, &self.collected) {
-            (BackupKind::OnDemand, None) => return self.backups.collect_garbage(None).await.map(drop),
+            (BackupKind::OnDemand, None) => {
+                return self.backups.collect_garbage(None, &mut self.references).await.map(drop);
+            }
             (_, Some((at, _))) if at.elapsed() < COLLECT_EVERY => return Ok(()),
             _ => self.collected.replace((Instant::now(), HashSet::new())).map(|(_, suspects)| suspects),
         };
@@ -311,7 +315,7 @@ impl BackupWriter {
         if let Some(Inventory { known, others, .. }) = &mut self.inventory {
             others.extend(known.extract_if(|_, object| object.is_damaged).map(|(key, _)| key));
         }
-        let left = self.backups.collect_garbage(Some(&suspects.unwrap_or_default())).await?;
+        let left = self.backups.collect_garbage(Some(&suspects.unwrap_or_default()), &mut self.references).await?;
         self.collected = Some((Instant::now(), left));
         Ok(())
     }

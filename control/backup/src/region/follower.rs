@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::log::{BackupLog, Pieces, SILENT_AFTER};
 use super::metadata::BackupMetadata;
 use crate::catalog::BackupStore;
+use crate::chunks::KnownChunks;
 use crate::descriptor::descriptor_key;
 use crate::error::BackupError;
 
@@ -189,8 +190,9 @@ impl Follower {
     async fn follow(&self) -> String {
         let failures = counter!("alluvium_standby_failures_total");
         failures.increment(0);
+        let mut chunks = KnownChunks::new();
         loop {
-            let outcome = self.poll().await;
+            let outcome = self.poll(&mut chunks).await;
             let is_first = self.state.lock().shown.is_none();
             let failure = match outcome {
                 Ok(()) => None,
@@ -218,8 +220,8 @@ impl Follower {
         std::future::pending().await
     }
 
-    /// Shows the newest backup, unless it is shown already.
-    async fn poll(&self) -> Result<(), Trouble> {
+    /// Shows the newest backup, unless it is shown already. `chunks` are those of the last descriptor, which the next one mostly shares.
+    async fn poll(&self, chunks: &mut KnownChunks) -> Result<(), Trouble> {
         let none = || BackupError::NotFound("the store has no complete backup".to_owned());
         let (catalog, _) = self.backups.read().await?.ok_or_else(none)?;
         let (shown, read_at) = (self.state.lock().shown, Instant::now());
@@ -231,7 +233,8 @@ impl Follower {
         }
         let record = catalog.backups.last().ok_or_else(none)?;
         if shown.is_none_or(|shown| shown.id != record.id) {
-            let (descriptor, _) = self.backups.descriptor(&catalog, record).await?;
+            let (descriptor, read) = self.backups.descriptor_after(&catalog, record, chunks).await?;
+            *chunks = read;
             let (image, lineage) = (&descriptor.image, descriptor.image.point.lineage);
             if shown.is_some_and(|shown| shown.lineage != lineage) {
                 return Err(diverged(&format!("the database was restored as timeline {}", lineage.timeline)));

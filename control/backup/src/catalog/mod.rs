@@ -9,6 +9,8 @@
 //!
 //! A catalog that is missing or unreadable is rebuilt from the descriptors at every read, until a change stores it again.
 
+mod references;
+
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
@@ -21,7 +23,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::chunks;
+pub(crate) use self::references::References;
+use crate::chunks::{self, KnownChunks};
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{DESCRIPTORS, Descriptor, descriptor_key, frame, sound_copy, unframe};
 use crate::error::BackupError;
@@ -159,7 +162,8 @@ impl BackupStore {
         let mut backups = Vec::new();
         for id in ids.iter().rev().take(MAX_BACKUPS) {
             let key = descriptor_key(*id);
-            match chunks::read(&self.objects, &key).await.and_then(|(bytes, _)| Descriptor::decode(&key, bytes)) {
+            let read = chunks::read(&self.objects, &key, &KnownChunks::new()).await;
+            match read.and_then(|(bytes, _)| Descriptor::decode(&key, bytes)) {
                 Ok(descriptor) => backups.push(descriptor.record),
                 Err(BackupError::Damaged(reason)) => {
                     return Err(BackupError::Damaged(format!(
@@ -318,8 +322,19 @@ impl BackupStore {
         catalog: &Catalog,
         record: &BackupRecord,
     ) -> Result<(Descriptor, HashSet<String>), BackupError> {
+        let (descriptor, chunks) = self.descriptor_after(catalog, record, &KnownChunks::new()).await?;
+        Ok((descriptor, chunks.into_keys().collect()))
+    }
+
+    /// A backup's descriptor and its chunks. Those in `known` are not downloaded.
+    pub(crate) async fn descriptor_after(
+        &self,
+        catalog: &Catalog,
+        record: &BackupRecord,
+        known: &KnownChunks,
+    ) -> Result<(Descriptor, KnownChunks), BackupError> {
         let key = descriptor_key(record.id);
-        let (bytes, chunks) = chunks::read(&self.objects, &key).await?;
+        let (bytes, chunks) = chunks::read(&self.objects, &key, known).await?;
         let descriptor = Descriptor::decode(&key, bytes)?;
         let point = &descriptor.image.point;
         if (point.lineage.log, point.time_us) != (catalog.log, record.recovery_us) {
@@ -338,13 +353,14 @@ impl BackupStore {
             Ok(())
         };
         self.change(unlist).await?;
-        self.collect_garbage(None).await.map(drop)
+        self.collect_garbage(None, &mut References::default()).await.map(drop)
     }
 
     /// Deletes the objects that no listed backup needs. With `suspects` only those among them, and the others are returned.
     pub(crate) async fn collect_garbage(
         &self,
         suspects: Option<&HashSet<String>>,
+        references: &mut References,
     ) -> Result<HashSet<String>, BackupError> {
         let mut unneeded = HashSet::new();
         for prefix in ["branches", "log", DESCRIPTORS] {
@@ -352,7 +368,7 @@ impl BackupStore {
         }
         unneeded.remove(RECOVERY_OBJECT);
         let (before, _) = self.require().await?;
-        self.remove_needed(&before, &before.backups, &mut unneeded).await?;
+        self.remove_needed(&before, references, &mut unneeded).await?;
         if !unneeded.iter().any(|key| suspects.is_none_or(|suspects| suspects.contains(key))) {
             return Ok(unneeded);
         }
@@ -365,8 +381,7 @@ impl BackupStore {
         };
         // Backups under way begin again from here on; those that were listed meanwhile are looked at.
         let catalog = self.change(enter).await?;
-        let added: Vec<_> = catalog.backups.iter().filter(|record| !before.backups.contains(record)).cloned().collect();
-        self.remove_needed(&catalog, &added, &mut unneeded).await?;
+        self.remove_needed(&catalog, references, &mut unneeded).await?;
         let is_due = |key: &String| suspects.is_none_or(|suspects| suspects.contains(key));
         let (due, others): (BTreeSet<String>, BTreeSet<String>) = unneeded.into_iter().partition(is_due);
         let deletions = due.iter().map(|key| self.delete_before(key, started + DELETE_FOR)).collect();
@@ -416,21 +431,22 @@ impl BackupStore {
         self.change(clear).await.map(drop)
     }
 
+    /// Removes the keys that the catalog's backups need. It reads the descriptors that `references` lacks.
     async fn remove_needed(
         &self,
         catalog: &Catalog,
-        backups: &[BackupRecord],
+        references: &mut References,
         keys: &mut HashSet<String>,
     ) -> Result<(), BackupError> {
-        for records in backups.chunks(DESCRIPTORS_AT_ONCE) {
+        let unknown = references.keep_only(&catalog.backups);
+        for records in unknown.chunks(DESCRIPTORS_AT_ONCE) {
             let reads = records.iter().map(|record| self.descriptor(catalog, record)).collect();
             for (record, (descriptor, chunks)) in records.iter().zip(concurrently(DESCRIPTORS_AT_ONCE, reads).await?) {
-                keys.remove(&descriptor_key(record.id));
-                for key in descriptor.objects.into_iter().map(|object| object.key).chain(chunks) {
-                    keys.remove(&key);
-                }
+                let objects = descriptor.objects.into_iter().map(|object| object.key);
+                references.add(record, objects.chain(chunks).chain([descriptor_key(record.id)]));
             }
         }
+        references.remove_needed(keys);
         Ok(())
     }
 }
