@@ -56,7 +56,8 @@ fn pages_from(compute: &Tier, tier: &str) -> f64 {
 async fn memory_follows_the_load_and_the_excess_is_borrowed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
-    let node = cache_node(&cluster.log.addresses().join(","), "lender", &["--max-memory", "1GiB"]);
+    let [node, lost] =
+        ["lender", "lost"].map(|id| cache_node(&cluster.log.addresses().join(","), id, &["--max-memory", "1GiB"]));
     cluster.start_pages("pages");
     cluster.compute_options = options("--node-name writer --min-memory 64MiB --memory 72MiB");
     cluster.start_compute();
@@ -65,8 +66,13 @@ async fn memory_follows_the_load_and_the_excess_is_borrowed() {
     let has_mib = |mib: f64| (metric(compute, "alluvium_cache_capacity_pages") - 72.0 * mib).abs() < 2.0;
     wait_until("the idle compute has shrunk", || has_mib(64.0)).await;
 
+    // The other node takes over its share.
+    lost.kill();
     let ballast = Ballast::load(cluster.address()).await;
-    let has_lent = || metric(&node, "alluvium_cache_node_capacity_bytes") > f64::from(64 << 20);
+    let has_lent = || {
+        let borrowed = metric(compute, "alluvium_compute_borrowed_bytes");
+        borrowed > 0.0 && metric(&node, "alluvium_cache_node_capacity_bytes") >= f64::from(64 << 20) + borrowed
+    };
     let began = Instant::now();
     while !(has_mib(72.0) && has_lent()) {
         assert!(began.elapsed() < 2 * PATIENCE, "the compute does not grow and borrow");

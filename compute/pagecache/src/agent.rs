@@ -15,6 +15,9 @@ use crate::node::CacheNode;
 
 /// The record is rewritten when the used memory has changed by this part (1/n) of the size: each change costs the log a write.
 const WORTH_TELLING: u64 = 32;
+/// A node that has been absent for so long leaves its share of the loans to the others. A new leader of the log finds all absent for
+/// a moment.
+const LENDS_NOTHING_AFTER: Duration = Duration::from_secs(2);
 /// The record of a node that has been absent for so long is removed.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
@@ -80,8 +83,9 @@ impl CacheAgent {
             None if first_bytes >= self.record.max_memory_bytes => first_bytes,
             None => {
                 let loans = self.directory.loans(borrowers, Instant::now()).await?;
-                let others = nodes.iter().filter(|node| node.name != self.name).map(|node| &node.record);
-                let all: Vec<_> = others.chain([&self.record]).collect();
+                let lends = |name: &String| absent.get(name).is_none_or(|since| since.elapsed() < LENDS_NOTHING_AFTER);
+                let others = nodes.iter().filter(|node| node.name != self.name && lends(&node.name));
+                let all: Vec<_> = others.map(|node| &node.record).chain([&self.record]).collect();
                 first_bytes.saturating_add(share(&loans, &all, &self.record))
             }
         };
