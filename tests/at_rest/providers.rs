@@ -1,4 +1,4 @@
-//! The drill of a provider's object store: failover, backup, and both kinds of restore.
+//! The drill of a provider's object store: failover, backup, a regional standby, both kinds of restore, and a promotion.
 //!
 //! It runs on our own server in Google's dialect, with encryption. `tests/emulators` runs it on other stores, through
 //! `ALLUVIUM_TEST_BUCKET` (a URL) and `ALLUVIUM_TEST_BUCKET_OPTIONS` (its endpoint, its credentials, and perhaps a key).
@@ -58,19 +58,25 @@ async fn drill(directory: &Path, bucket: &str, options: &str) {
     assert_eq!(query(address, SUM), "5001|8000001");
 
     let backups = format!("--backup-to {bucket}/backups");
-    for _ in 0..2 {
-        run(&format!("ctl backup create {store} {backups} {log}"));
-    }
+    let back_up = || run(&format!("ctl backup create {store} {backups} {log}"));
+    back_up();
+    let own = format!("--listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 128MiB --temp-dir {root}/regional");
+    let regional = Tier::start(&words(&format!("standby {own} --from {bucket}/backups {options}")));
+    query(address, "UPDATE t SET v = 'xy' WHERE n = 0");
+    back_up();
+    wait_for("the regional standby", || query(regional.address("psql"), SUM) == "5001|8000002");
     run(&format!("ctl backup delete 1 --yes {options} {backups}"));
     run(&format!("ctl backup verify {options} {backups}"));
-    drop((standby, second, cluster));
+    drop((regional, standby, second, cluster));
 
     let copy = format!("--store {bucket}/copy {options}");
     run(&format!("ctl disaster-recovery {store} --force --yes"));
     run(&format!("ctl disaster-recovery {copy} --from {bucket}/backups --yes"));
-    for (data, store) in [("in-place", store), ("copy", copy)] {
+    run(&format!("ctl promote --from {bucket}/backups {options} --force --yes"));
+    let promoted = format!("--store {bucket}/backups {options}");
+    for (data, store) in [("in-place", store), ("copy", copy), ("promoted", promoted)] {
         let program = Program::start_with(&directory.join(data), &words(&store));
-        assert_eq!((query(program.address, SUM).as_str(), program.check().as_str()), ("5001|8000001", ""));
+        assert_eq!((query(program.address, SUM).as_str(), program.check().as_str()), ("5001|8000002", ""));
     }
 }
 

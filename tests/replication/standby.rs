@@ -260,8 +260,18 @@ async fn a_standby_follows_its_branch_through_a_split_and_a_restore_in_place() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (path, root) = (directory.path(), directory.path().display());
     let (cluster, backups, log) = first_region(path).await;
-    let standby = start_standby(path, &format!("--from file://{root}/backups"));
+    assert_says(&format!("ctl certificates {root}/tls"), "");
+    let tls = format!("--tls-certificate {root}/tls/certificate.pem --tls-key {root}/tls/key.pem --require-tls");
+    let standby = start_standby(path, &format!("--from file://{root}/backups {tls}"));
     let address = standby.address("psql");
+    let count_as_reader = |mode: &str| {
+        let target = format!(
+            "user=reader host=localhost hostaddr=127.0.0.1 sslmode={mode} sslrootcert={root}/tls/authority.pem"
+        );
+        let output = harness::tools::psql(address, &["-At", "-d", &target], COUNT);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    run(cluster.address(), &format!("CREATE ROLE reader LOGIN PASSWORD '{PASSWORD}'; GRANT SELECT ON t TO reader;"));
     insert(cluster.address(), 20_000);
     let lsn = run(cluster.address(), "SELECT pg_current_wal_lsn()");
     cluster.ctl(&["branch", "create", "trial"]);
@@ -270,16 +280,20 @@ async fn a_standby_follows_its_branch_through_a_split_and_a_restore_in_place() {
     backups.make_of(&log).await;
     wait_for_rows(address, COUNT, "20001");
 
-    let mut other = harness::config(address);
-    assert!(other.options("-c alluvium.branch=trial").connect(tokio_postgres::NoTls).await.is_err());
+    assert_eq!(count_as_reader("verify-full"), "20001\n");
+    assert!(count_as_reader("disable").contains("FATAL"));
+    let other = harness::tools::psql(address, &["-d", "options='-c alluvium.branch=trial'"], COUNT);
+    assert!(String::from_utf8_lossy(&other.stderr).contains("branch"), "{other:?}");
     let trial = start_standby(&path.join("trial"), &format!("--from file://{root}/backups --branch trial"));
     assert_eq!(run(trial.address("psql"), COUNT), "20000");
 
     cluster.ctl(&["branch", "restore", "main", "--at", &lsn, "--yes"]);
     wait_for_rows(cluster.address(), COUNT, "20000");
+    run(cluster.address(), "REVOKE SELECT ON t FROM reader");
     insert(cluster.address(), 2);
     backups.make_of(&log).await;
     wait_for_rows(address, COUNT, "20002");
+    assert!(count_as_reader("verify-full").contains("permission denied"));
     assert_eq!(run(address, "SELECT * FROM alluvium_check()"), "");
 }
 
