@@ -1,4 +1,4 @@
-# The program and the few libraries that it is linked with, and nothing else: no shell, not root.
+# The program and the few libraries that it is linked with, and `sleep` for the Helm chart: no shell, not root.
 #
 #     docker build -f deploy/Dockerfile -t alluvium .
 #
@@ -10,11 +10,11 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --profile "$PROFILE" --locked --bin alluvium && cp "target/$PROFILE/alluvium" /alluvium
-RUN mkdir -p /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
+RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
     /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/authorities /mounts/secrets/store-log \
     /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control /mounts/secrets/encryption \
     /mounts/secrets/postgres /mounts/secrets/api /mounts/secrets/store-root /mounts/secrets/grafana && cp /alluvium /image/ \
-    && ldd /alluvium | grep -o '/[^ ]*' | xargs -I{} cp --parents -L {} /image/ \
+    && cp /bin/sleep /image/bin/ && { ldd /alluvium && ldd /bin/sleep; } | grep -o '/[^ ]*' | xargs -I{} cp --parents -L {} /image/ \
     && cp /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ \
     && chmod 1777 /image/tmp
 

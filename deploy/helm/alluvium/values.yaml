@@ -16,7 +16,8 @@ image:
 settings: {}
 
 clusterDomain: cluster.local
-# The longest time for which the cluster's DNS caches an answer. A new pod has a new address, so rollouts wait this long after each.
+# The longest time for which the cluster's DNS caches an answer. A new pod has a new address, so rollouts wait this long after each,
+# and a new page server waits this long before it starts.
 dnsCacheSeconds: 30
 # Default: the cluster's default class. It cannot change after the installation, nor can the sizes named `storage`.
 storageClass: ""

@@ -6,13 +6,14 @@ Pauses are reported and have no limit: they depend on the load that three nodes 
 import shutil
 import signal
 import subprocess
+from datetime import datetime
 
 from .. import ballast
 from ..clients import Writer
 from ..engine import Failure, program, wait_for
 from ..operations import drop_table, expect
 from ..restores import lose_volumes, restore_and_check
-from .machines import NODES
+from .machines import DNS_CACHE_SECONDS, NODES
 from .release import NAME
 from .security import defaults, network, own_secrets, reinstall, rotation
 
@@ -65,8 +66,13 @@ def delete_leader(cluster, _):
 
 
 def delete_pages(cluster, _):
-    """Deleting each page server's pod loses none."""
-    return delete(cluster, iter([f"{NAME}-pages-0", f"{NAME}-pages-1"]).__next__)
+    """Deleting each page server's pod loses none, and the new one starts only when cached answers of DNS have expired."""
+    summary = delete(cluster, iter([f"{NAME}-pages-0", f"{NAME}-pages-1"]).__next__)
+    for name, pod in cluster.pods("pages").items():
+        started = pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"]
+        waited = (datetime.fromisoformat(started) - datetime.fromisoformat(pod["status"]["startTime"])).total_seconds()
+        expect(waited > DNS_CACHE_SECONDS, f"{name} has started after {waited} s")
+    return summary
 
 
 def drain(cluster, _):

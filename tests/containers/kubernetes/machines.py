@@ -13,13 +13,15 @@ import urllib.request
 from pathlib import Path
 
 from ..engine import Skipped, pack, program, run, wait_for
-from .isolation import cover, shield
+from .isolation import CGROUPS, cover, shield
 
 PROGRAMS = "etcd kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet coredns containerd ctr runc".split()
 PROGRAMS += "helm kubectl conntrack iptables-restore ip openssl minio haproxy psql pgbench pg_dump".split()
 NODES = {"node-a": "a", "node-b": "b", "node-c": "c"}
 ADDRESS, PODS, SERVICES = "10.244.0.1", "10.244.0.0/16", "10.96.0.0/16"
 VOLUMES_PER_NODE = 40
+# Most clusters have 30, with which every rollout takes much longer.
+DNS_CACHE_SECONDS = 5
 
 
 def cni_plugins():
@@ -74,6 +76,9 @@ class Machines:
 
     def start(self):
         shield(self.directory)
+        # By default all pods together would get as much CPU as one thread of Kubernetes or of the drills, and fail over for that.
+        (CGROUPS / "cpu/k8s.io").mkdir()
+        (CGROUPS / "cpu/k8s.io/cpu.shares").write_text("16384")
         self.add_image(["pause:1"], {"sleep": program("sleep")}, Entrypoint=["sleep", "infinity"], User="65535")
         for command in ("link set lo up", "link add pods address 02:00:00:00:00:01 type bridge", f"address add {ADDRESS}/16 dev pods", "link set pods up", f"route add {SERVICES} dev pods"):
             run("ip", *command.split())
@@ -130,7 +135,8 @@ class Machines:
         # With zeros it leaves the settings of connection tracking alone, some of which belong to the whole machine.
         conntrack = [f"--conntrack-{name}=0" for name in ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")]
         self.spawn("kube-proxy", "kube-proxy", common[0], "--hostname-override=node-a", f"--cluster-cidr={PODS}", "--oom-score-adj=0", *conntrack)
-        zones = f"cluster.local {{\nbind {ADDRESS}\nkubernetes {{\nkubeconfig {kubeconfig} test\n}}\n}}\n. {{\nbind {ADDRESS}\ntemplate ANY ANY {{\nrcode NXDOMAIN\n}}\n}}\n"
+        zones = f"cluster.local {{\nbind {ADDRESS}\ncache\nkubernetes {{\nkubeconfig {kubeconfig} test\nttl {DNS_CACHE_SECONDS}\n}}\n}}\n"
+        zones += f". {{\nbind {ADDRESS}\ntemplate ANY ANY {{\nrcode NXDOMAIN\n}}\n}}\n"
         self.spawn("coredns", "coredns", "-conf", self.write("Corefile", zones))
 
     def start_node(self, name, number):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ..clients import Clients
 from ..engine import REPOSITORY, Failure, program, run, wait_for
+from .machines import DNS_CACHE_SECONDS
 
 CHART = REPOSITORY / "deploy/helm/alluvium"
 NAME, NAMESPACE = "db", "drills"
@@ -24,8 +25,7 @@ def small(**values):
 # The images, and sizes for which three nodes on one machine have room. All else is as shipped.
 VALUES = {
     "image": {"repository": "localhost/alluvium", "tag": "new", "pullPolicy": "Never"},
-    # This name server has no cache.
-    "dnsCacheSeconds": 5,
+    "dnsCacheSeconds": DNS_CACHE_SECONDS,
     "bundledStore": small(image="localhost/minio:1"),
     "balancer": small(image="localhost/haproxy:1"),
     "log": small(),
@@ -42,9 +42,9 @@ VALUES = {
 def add_images(machines, binary, old_binary):
     """The program as in deploy/Dockerfile, and this machine's programs in place of the two other images."""
     own = {"Entrypoint": ["/alluvium"], "User": "10001:10001"}
-    machines.add_image(["alluvium:new", *([] if old_binary else ["alluvium:old"])], {"alluvium": binary}, **own)
+    machines.add_image(["alluvium:new", *([] if old_binary else ["alluvium:old"])], {"alluvium": binary, "sleep": program("sleep")}, **own)
     if old_binary:
-        machines.add_image(["alluvium:old"], {"alluvium": old_binary}, **own)
+        machines.add_image(["alluvium:old"], {"alluvium": old_binary, "sleep": program("sleep")}, **own)
     machines.add_image(["minio:1"], {"minio": program("minio")}, Entrypoint=["minio"], Env=["PATH=/bin", "MINIO_UPDATE=off"])
     command = ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
     machines.add_image(["haproxy:1"], {"haproxy": program("haproxy")}, Cmd=command, User="99", StopSignal="SIGUSR1")
