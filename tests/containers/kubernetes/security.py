@@ -101,11 +101,11 @@ def rotation(cluster, _):
 
     with Writer(cluster) as writer:
         for step in ("add", "switch", "drop"):
-            said = subprocess.run([cluster.binary, "ctl", "rotate-tokens", files, "--step", step], capture_output=True, text=True, check=True)
+            said = run(cluster.binary, "ctl", "rotate-tokens", files, "--step", step)
             manifest = cluster.kubectl("create", "secret", "generic", SECRET, f"--from-file={files}", "--dry-run=client", "--output=json")
             cluster.kubectl("replace", "--filename", cluster.machines.write("secret.json", manifest))
             cluster.read_token()
-            wanted = re.search(r"shows the tokens (\S+)", said.stderr)[1]
+            wanted = re.search(r"shows the tokens (\S+)", said)[1]
             wait_for(f"the tokens {wanted}", lambda: tokens() == {wanted})
         writer.wait_for_progress()
     cluster.token = old
@@ -131,6 +131,7 @@ def reinstall(cluster, _):
     cluster.kubectl("delete", "secret", SECRET)
     expect(not succeeds("helm", f"--namespace={NAMESPACE}", "install", NAME, CHART, *cluster.values()), "the chart is installed without the key")
     expect("restore it from your copy" in (said := cluster.kubectl("logs", f"job/{SECRET}")), said)
+    expect(not (left := cluster.kubectl("get", "roles,rolebindings", "--output=name")), f"the failed job has left {left}")
     cluster.uninstall()
     cluster.put_secret(SECRET, {"encryption-key": before["encryption-key"]})
     cluster.install()
