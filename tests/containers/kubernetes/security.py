@@ -59,7 +59,10 @@ def network(cluster, _):
     """Other pods reach only the ports that the network policies open to them."""
     cluster.start()
     ports = {"log": [6300, 8432], "pages": [6400, 8432], "compactor": [8432], "compute": [5432, 6500, 8432], "control": [8430], "balancer": [5432, 5433], "store": [9000]}
-    targets = {(tier, port): next(iter(cluster.pods(tier).values()))["status"]["podIP"] for tier in ports for port in ports[tier]}
+    # An idle compute does not listen for clients.
+    primary, standby = (cluster.pods()[cluster.node("primary", state)] for state in ("PRIMARY", "STANDBY"))
+    chosen = {tier: next(iter(cluster.pods(tier).values())) for tier in ports} | {"compute": primary}
+    targets = {(tier, port): chosen[tier]["status"]["podIP"] for tier in ports for port in ports[tier]}
     script = "import socket, sys; print(*(int(socket.socket().connect_ex((host, int(port))) == 0) for host, port in zip(sys.argv[1::2], sys.argv[2::2])))"
 
     def reached(pod):
@@ -80,7 +83,7 @@ def network(cluster, _):
         "another namespace": (stranger("default"), set()),
         "the same namespace": (stranger(NAMESPACE), {("balancer", 5432), ("balancer", 5433)}),
         "monitoring": (stranger("monitoring"), {target for target in targets if target[1] in (8430, 8432)}),
-        "a compute": (list(cluster.pods("compute").values())[-1], set(targets) - {("control", 8430)}),
+        "a compute": (standby, set(targets) - {("control", 8430)}),
         "a balancer": (list(cluster.pods("balancer").values())[-1], {("compute", 5432), ("compute", 8432), ("balancer", 5432), ("balancer", 5433)}),
     }
     for name, (pod, allowed) in cases.items():
