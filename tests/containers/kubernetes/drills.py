@@ -19,7 +19,7 @@ from .security import defaults, network, own_secrets, reinstall, rotation
 
 
 def placement(cluster, _):
-    """Log nodes and computes are on three machines, and every process knows its zone."""
+    """Log nodes and computes are on three machines, every process knows its zone, and no container has been restarted."""
     cluster.start()
     cluster.wait_until_healthy()
     for tier in ("log", "compute"):
@@ -27,7 +27,8 @@ def placement(cluster, _):
     zones = {node["id"]: node.get("zone") for node in cluster.api("clusters/main/instances/primary")["nodes"]}
     expect(zones == {name: NODES[cluster.pods()[name]["spec"]["nodeName"]] for name in zones}, f"the computes report the zones {zones}")
     restarts = sum(status["restartCount"] for pod in cluster.pods().values() for status in pod["status"]["containerStatuses"])
-    return f"healthy after {restarts} restarts of containers; the primary and its standby are in the zones {' and '.join(sorted(zones.values()))}"
+    expect(not restarts, f"{restarts} containers were restarted, which can make `helm install --wait` fail")
+    return f"healthy without a restart; the primary and its standby are in the zones {' and '.join(sorted(zones.values()))}"
 
 
 def delete(cluster, find_victim):

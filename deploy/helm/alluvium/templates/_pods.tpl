@@ -114,6 +114,14 @@ resources: {{ toJson .own.resources }}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
+{{/* An init container for the tiers that exit without their account in the store. `helm --wait` takes repeated exits for a failure. */}}
+{{- define "alluvium.waitForStore" -}}
+{{ include "alluvium.container" (merge (dict "tier" "wait-for-store") .) }}
+args: [ctl, prepare-store, --wait=5min]
+env: {{- include "alluvium.env" . | nindent 2 }}
+volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
+{{- end }}
+
 {{/*
 The probes of a tier, with the key `ready` for the path of its readiness. Readiness paces rollouts and evictions, and routes nothing:
 the balancer has its own checks. Liveness asks for /metrics, which answers also while another tier is away. Log nodes and page servers

@@ -9,6 +9,8 @@ spec:
     matchLabels: {{- include "alluvium.labels" $tier | nindent 6 }}
   template:
     {{- include "alluvium.pod" $tier | nindent 4 }}
+      initContainers:
+        - {{- include "alluvium.waitForStore" $tier | nindent 10 }}
       containers:
         - {{- include "alluvium.container" $tier | nindent 10 }}
           args:

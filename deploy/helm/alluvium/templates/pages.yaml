@@ -8,12 +8,13 @@ spec:
   {{- include "alluvium.statefulSet" $tier | nindent 2 }}
   template:
     {{- include "alluvium.pod" $tier | nindent 4 }}
-      {{- /* A new pod has a new address. If it took shards while its name still led to the old one, their reads would wait. */}}
-      {{- if .Values.dnsCacheSeconds }}
       initContainers:
+        - {{- include "alluvium.waitForStore" $tier | nindent 10 }}
+        {{- /* A new pod has a new address. If it took shards while its name still led to the old one, their reads would wait. */}}
+        {{- if .Values.dnsCacheSeconds }}
         - {{- include "alluvium.container" (merge (dict "tier" "wait-for-dns") $tier) | nindent 10 }}
           command: [/bin/sleep, {{ add .Values.dnsCacheSeconds 2 | quote }}]
-      {{- end }}
+        {{- end }}
       containers:
         - {{- include "alluvium.container" $tier | nindent 10 }}
           args:
