@@ -51,7 +51,9 @@ class Cluster(Clients):
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         for service in LOG_NODES:
             wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
-        wait_for("the write address", lambda: self.sql("SELECT pg_is_in_recovery()") == "f")
+        # A new balancer takes every compute for the primary until it has checked it, and gives them connections in turn.
+        computes = [name for name in self.services if name.startswith("compute")]
+        wait_for("the write address", lambda: all(self.sql("SELECT pg_is_in_recovery()") == "f" for _ in computes))
 
     def read_token(self):
         """Takes the API's present token and CA certificate, and returns all secrets as they are printed."""

@@ -81,6 +81,8 @@ def from_dev(cluster, options):
         ballast.fill(cluster, options.size)
         engine.call("stop", "--time=120", name)
         cluster.compose("up", "--detach", "--no-build", "store", "bucket")
+        # That job creates the account of the next command.
+        expect(engine.call("wait", cluster.container("bucket")).strip() == "0", "the store has not been prepared")
         said = cluster.ctl_alone("disaster-recovery", "--yes", "--from-dev", "/data", "--from-unencrypted", options=[f"--volume={name}:/data"])
     finally:
         succeeds(engine.name, "rm", "--force", name)
