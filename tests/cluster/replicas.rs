@@ -358,7 +358,7 @@ async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waits_that_keep_their_threads_leave_some_for_other_sessions() {
+async fn lock_waits_in_routines_leave_threads_for_other_sessions() {
     const WAITERS: i64 = 115;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let options = ["--replicas", "1", "--read-listen", "127.0.0.1:0", "--max-connections", "120"];

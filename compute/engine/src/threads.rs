@@ -2,15 +2,15 @@
 //! at a time go on.
 //!
 //! The engine waits in few places, all of them slow: a page, a lock, the log, room. Each goes through here. A thread that
-//! a [`Scheduler`] runs ([`run`]) asks that one; all others wait as threads do. Nothing else differs: a hot path that does
-//! not wait does not come by.
+//! a [`Scheduler`] runs ([`run`]) asks that one; all others wait as threads or [fibers](fiber) do. Nothing else differs: a hot path
+//! that does not wait does not come by.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Condvar, MutexGuard};
+use alluvium_base::fiber::{self, Condvar, MutexGuard};
 use tokio::runtime::Handle;
 
 /// Runs threads one at a time, for simulation.
@@ -40,6 +40,9 @@ fn scheduler() -> Option<Arc<dyn Scheduler>> {
 
 /// Waits for a future. The runtime is never driven by the calling thread alone: others do, or the scheduler.
 pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> F::Output {
+    if fiber::is_running() {
+        return fiber::block_on(future);
+    }
     let Some(scheduler) = scheduler() else { return runtime.block_on(future) };
     let mut output = None;
     scheduler.wait(pin!(async { output = Some(future.await) }));
@@ -47,11 +50,10 @@ pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> F::Output {
 }
 
 /// Waits for a while.
-#[expect(clippy::disallowed_methods, reason = "callers poll for changes that have no wake-up")]
 pub(crate) fn sleep(pause: Duration) {
     match scheduler() {
         Some(scheduler) => scheduler.pause(pause),
-        None => std::thread::sleep(pause),
+        None => fiber::sleep(pause),
     }
 }
 
@@ -59,7 +61,7 @@ pub(crate) fn sleep(pause: Duration) {
 pub(crate) fn wait_for<T>(wake: &Condvar, guard: &mut MutexGuard<'_, T>, longest: Duration) {
     match scheduler() {
         Some(scheduler) => MutexGuard::unlocked(guard, || scheduler.pause(longest)),
-        None => drop(wake.wait_for(guard, longest)),
+        None => _ = wake.wait_for(guard, longest),
     }
 }
 

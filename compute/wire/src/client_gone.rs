@@ -16,9 +16,9 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Interrupt, InterruptReason};
 use futures::FutureExt;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -94,7 +94,7 @@ pub(super) struct Watched {
 }
 
 const IDLE: u8 = 0;
-const IN_BLOCKING_SECTION: u8 = 1;
+const OFF_WORKER: u8 = 1;
 const ON_WORKER: u8 = 2;
 /// As [`ON_WORKER`], since the last call of [`Watched::stays_on_worker`] or before.
 const SEEN_ON_WORKER: u8 = 3;
@@ -132,7 +132,7 @@ impl Drop for Running<'_> {
 /// Marks a session as running, if it is watched at all.
 pub(super) fn running(watched: Option<&Arc<Watched>>, is_on_worker: bool) -> Running<'_> {
     if let Some(watched) = watched {
-        watched.state.store(if is_on_worker { ON_WORKER } else { IN_BLOCKING_SECTION }, Ordering::Relaxed);
+        watched.state.store(if is_on_worker { ON_WORKER } else { OFF_WORKER }, Ordering::Relaxed);
     }
     Running(watched.map(|watched| &**watched))
 }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use alluvium_base::fiber::Mutex;
 use alluvium_session::SessionContext;
 use alluvium_types::text::encoding::Encoding;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::backend;

@@ -1,26 +1,50 @@
 //! The wrapper around a running statement: interrupts, detection of disconnects, and the catching of panics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::priority::lower_priority;
-use alluvium_base::stack::STACK_BYTES;
+use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
+use alluvium_fiber::Pool;
 use alluvium_session::SchedulingClass;
 
 use super::client_gone::{self, Watched};
+use super::placement::Placement;
 
 /// Hooks around everything that a session runs.
 pub struct Hooks {
     pub interrupt: Arc<Interrupt>,
     pub watched: Option<Arc<Watched>>,
     has_panicked: AtomicBool,
+    placement: Arc<Placement>,
+    /// [`NO_POINT_WORK`], or the state of the point work that is running.
+    point_work: Arc<AtomicU8>,
 }
 
+const NO_POINT_WORK: u8 = 0;
+const POINT_WORK_RUNS: u8 = 1;
+/// It has waited for a lock on its task's thread, and the placement counts it.
+const POINT_WORK_HAS_WAITED: u8 = 2;
+
 impl Hooks {
-    pub fn new(interrupt: Arc<Interrupt>, watched: Option<Arc<Watched>>) -> Self {
-        Self { interrupt, watched, has_panicked: AtomicBool::new(false) }
+    /// `before_wait` is called whenever the session is about to wait or to run long.
+    pub fn new(
+        interrupt: Arc<Interrupt>,
+        watched: Option<Arc<Watched>>,
+        placement: Arc<Placement>,
+        before_wait: Box<dyn Fn() + Send + Sync>,
+    ) -> Self {
+        let point_work = Arc::new(AtomicU8::new(NO_POINT_WORK));
+        let (state, counts) = (point_work.clone(), placement.clone());
+        interrupt.set_wait_observer(Box::new(move |wait| {
+            let (from, to, order) = (POINT_WORK_RUNS, POINT_WORK_HAS_WAITED, Ordering::Relaxed);
+            if wait == Some(Wait::Lock) && state.compare_exchange(from, to, order, order).is_ok() {
+                counts.begin_point_wait();
+            }
+            before_wait();
+        }));
+        Self { interrupt, watched, has_panicked: AtomicBool::new(false), placement, point_work }
     }
 
     /// Whether a statement has panicked. The session's state is then unknown, and the connection must be closed.
@@ -45,44 +69,55 @@ impl Hooks {
         self.interrupt.lock_granted().await
     }
 
-    /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
-    /// done, interrupts end its waits, and the client is watched.
-    pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        let _running = client_gone::running(self.watched.as_ref(), class == SchedulingClass::Point);
-        let work = || {
-            let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
-            alluvium_base::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
-        };
-        if class != SchedulingClass::Point {
-            self.interrupt.announce_wait();
+    /// The class by which work is placed. `may_wait` tells whether point work could wait for a lock without being suspended.
+    #[inline]
+    pub fn place(&self, class: SchedulingClass, may_wait: impl FnOnce() -> bool) -> SchedulingClass {
+        let leaves_task = class == SchedulingClass::Point && self.placement.is_crowded() && may_wait();
+        if leaves_task { SchedulingClass::Normal } else { class }
+    }
+
+    /// Runs point work on this thread, and other work where the [`Placement`] says. Until it is done, interrupts end its waits, and
+    /// the client is watched.
+    #[inline]
+    pub async fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        if class == SchedulingClass::Point {
+            return self.run_point(work);
         }
-        match class {
-            SchedulingClass::Point => work(),
-            SchedulingClass::Normal => tokio::task::block_in_place(work),
-            SchedulingClass::Bulk => tokio::task::block_in_place(|| behind_transactions(work)),
+        let _running = client_gone::running(self.watched.as_ref(), false);
+        self.interrupt.announce_wait();
+        let work = || self.supervised(work);
+        if class == SchedulingClass::Bulk {
+            return self.run_on_fiber(&self.placement.bulk, work).await;
+        }
+        match self.placement.permit() {
+            Some(_permit) => tokio::task::block_in_place(work),
+            None => self.run_on_fiber(&self.placement.normal, work).await,
         }
     }
-}
 
-/// Runs on a new thread of low priority. A thread cannot raise its priority again after lowering it, so none is reused.
-fn behind_transactions<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    let runtime = tokio::runtime::Handle::current();
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("bulk-read".to_owned()).stack_size(STACK_BYTES);
-        let running = thread.spawn_scoped(scope, || {
-            // Waits have timers.
-            let _timers = runtime.enter();
-            lower_priority();
-            work()
-        });
-        let running = running.map_err(|error| {
-            SqlError::new(
-                SqlState::INSUFFICIENT_RESOURCES,
-                format!("could not start a thread for the statement: {error}"),
-            )
-        })?;
-        running.join().unwrap_or_else(|_| Err(SqlError::internal("a statement's thread panicked")))
-    })
+    /// [`Hooks::run`] for [`SchedulingClass::Point`].
+    #[inline]
+    pub fn run_point<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let _running = client_gone::running(self.watched.as_ref(), true);
+        self.point_work.store(POINT_WORK_RUNS, Ordering::Relaxed);
+        let outcome = self.supervised(work);
+        if self.point_work.load(Ordering::Relaxed) == POINT_WORK_HAS_WAITED {
+            self.placement.end_point_wait();
+        }
+        self.point_work.store(NO_POINT_WORK, Ordering::Relaxed);
+        outcome
+    }
+
+    async fn run_on_fiber<T: Send>(&self, pool: &Pool, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        // SAFETY: it is awaited in place, and so are its callers, up to `Connection::run`, which owns all that the work borrows.
+        Box::pin(unsafe { pool.run(&self.interrupt, work) }).await?
+    }
+
+    #[inline]
+    fn supervised<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
+        alluvium_base::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
+    }
 }
 
 /// A panic costs its connection, not the server: the client gets XX000 as a FATAL error.

@@ -12,8 +12,9 @@
 //! - A commit is durable before the message that reports it enters the output buffer.
 //! - A finished answer of a pipeline is held back only while later statements neither wait nor may run long
 //!   (`compute/wire/src/held_answers.rs`).
-//! - Point work runs on the connection's task, and other work in a blocking section (`SchedulingClass`). Point work
-//!   that runs long hands its worker to another thread (`compute/wire/src/watchdog.rs`).
+//! - Point work runs on the connection's task. Other work runs in a blocking section or on a fiber, so that the number of threads does
+//!   not grow with that of lock waits (`compute/wire/src/placement.rs`). Point work that runs long hands its worker to another thread
+//!   (`compute/wire/src/watchdog.rs`).
 //! - A large read-only query continues on a thread of low priority (`compute/wire/src/hooks.rs`). A transaction that has locked
 //!   or written rows keeps its priority, because others may wait for it.
 //! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
@@ -35,6 +36,7 @@ mod hooks;
 mod keepalive;
 mod limits;
 mod logins;
+mod placement;
 mod proxy;
 mod rows;
 mod scram;
@@ -54,6 +56,7 @@ use std::time::Duration;
 
 pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_session::{AuditEvent, ConnectionRequest, Server, Severity};
 use alluvium_types::text::encoding::Encoding;
 use branches::{BRANCH_SETTING, Relay};
@@ -62,7 +65,8 @@ use bytes::BytesMut;
 use client_gone::{ClientStream, Watchers};
 use connection::{Connection, End};
 use logins::Attempt;
-use parking_lot::Mutex;
+use placement::Placement;
+pub use placement::default_statement_threads;
 pub use proxy::proxy_header;
 use rand::Rng;
 use startup::{Opening, OpeningError, Startup};
@@ -91,6 +95,8 @@ pub struct WireConfig {
     pub max_connections: usize,
     /// Of these, kept free for superusers.
     pub reserved_connections: usize,
+    /// The most threads for statements other than point work; at least 1. Large read-only queries have as many again.
+    pub statement_threads: usize,
     pub authentication: Authentication,
     /// The access rules, which replace `authentication`.
     pub rules: Option<Arc<RulesFile>>,
@@ -117,6 +123,7 @@ impl Default for WireConfig {
         Self {
             max_connections: 500,
             reserved_connections: 3,
+            statement_threads: default_statement_threads(),
             authentication: Authentication::ScramSha256,
             rules: None,
             login_limit: None,
@@ -146,6 +153,7 @@ struct Front {
     relays: AtomicUsize,
     opening: Openings,
     watchers: Arc<Watchers>,
+    placement: Arc<Placement>,
     proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
 }
@@ -231,6 +239,7 @@ async fn accept(
     let resolving = tokio::spawn(proxies.clone().resolve());
     let front = Arc::new(Front {
         proxies,
+        placement: Arc::new(Placement::new(config.statement_threads)),
         server,
         config,
         sessions: AtomicUsize::new(0),
@@ -326,7 +335,7 @@ impl Front {
         logins::count_accepted();
         let interrupt = &session.context().interrupt;
         let watched = stream.socket().map(|socket| self.watchers.add(socket, interrupt.clone()));
-        match Connection::new(stream, input, connection_output, session, watched).run().await {
+        match Connection::new(stream, input, connection_output, session, watched, self.placement.clone()).run().await {
             End::Closed => tracing::debug!(%peer, "connection closed"),
             End::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
             End::Fatal(error) => tracing::info!(%peer, %error, "connection ended"),

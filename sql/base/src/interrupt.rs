@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use crate::fiber::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
@@ -12,7 +12,8 @@ use crate::suspension::Suspension;
 use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
 
-/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
+/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue or
+/// preempted.
 const EXAMINE: u8 = 1;
 /// The statement is beyond the memory limit.
 const OUT_OF_MEMORY: u8 = 2;
@@ -65,7 +66,7 @@ pub struct Interrupt {
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    wait_observer: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    wait_observer: OnceLock<Box<dyn Fn(Option<Wait>) + Send + Sync>>,
     /// The function that the next poll calls, if `is_overdue`.
     overdue_handler: OnceLock<fn()>,
     is_overdue: AtomicBool,
@@ -148,12 +149,13 @@ impl Interrupt {
     /// Tells the observer that the session is about to wait, or to run long.
     pub fn announce_wait(&self) {
         if let Some(observer) = self.wait_observer.get() {
-            observer();
+            observer(self.wait());
         }
     }
 
-    /// Sets the function that [`Interrupt::announce_wait`] and every wait event call. It must not block. Later calls change nothing.
-    pub fn set_wait_observer(&self, observer: Box<dyn Fn() + Send + Sync>) {
+    /// Sets the function that [`Interrupt::announce_wait`] and every wait event call, with the present event. It must not block.
+    /// Later calls change nothing.
+    pub fn set_wait_observer(&self, observer: Box<dyn Fn(Option<Wait>) + Send + Sync>) {
         let _ = self.wait_observer.set(observer);
     }
 
@@ -161,6 +163,11 @@ impl Interrupt {
     pub fn note_overdue(&self, handler: fn()) {
         self.overdue_handler.get_or_init(|| handler);
         self.is_overdue.store(true, Ordering::Relaxed);
+        self.request_poll();
+    }
+
+    /// Makes the statement's next poll take the slow path, where a [fiber](crate::fiber) gives way. Neither allocates nor locks.
+    pub fn request_poll(&self) {
         self.replace_state(0, EXAMINE);
     }
 
@@ -247,6 +254,12 @@ impl Interrupt {
         }
     }
 
+    /// Whether [`Interrupt::check`] would take its slow path.
+    #[inline]
+    pub(crate) fn is_raised(&self) -> bool {
+        self.reason.load(Ordering::Relaxed) != 0
+    }
+
     #[cold]
     fn check_raised(&self) -> Result<()> {
         if self.replace_state(EXAMINE, 0) {
@@ -258,6 +271,7 @@ impl Interrupt {
                 self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
             }
         }
+        crate::fiber::yield_if_preempted();
         let cancelled = |message| SqlError::new(SqlState::QUERY_CANCELED, message);
         Err(match self.reason() {
             None if self.reason.load(Ordering::Acquire) == OUT_OF_MEMORY => memory::out_of_memory(),

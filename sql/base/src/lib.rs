@@ -15,6 +15,7 @@
 //!   and raises the interrupt beyond the memory limit (`sql/base/src/memory/`). So one poll serves cancels, timeouts
 //!   and memory. Code whose time or memory is not linear in its input calls `supervision::poll` in its loop, and code
 //!   that allocates much in one step calls `memory::reserve`. Output functions call `memory::grow`.
+//! - A statement may share its thread with others. It waits and locks only by [`fiber`], which has the rules.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -22,6 +23,7 @@
 pub mod catalog_history;
 mod condition;
 pub mod error;
+pub mod fiber;
 pub mod interrupt;
 pub mod memory;
 pub mod page_reads;

@@ -1,5 +1,6 @@
 //! Counters of page reads by storage tier, for EXPLAIN (BUFFERS), `pg_stat_statements` and metrics.
 
+use std::cell::Cell;
 use std::ops::{AddAssign, Sub};
 
 /// The source of a page, from the nearest to the furthest.
@@ -54,6 +55,36 @@ impl PageReads {
     /// Round trips and reads of the disk cache. Read-ahead begins when this number grows.
     pub fn waits(&self) -> u64 {
         self.round_trips + self.of(Tier::Disk)
+    }
+}
+
+/// [`PageReads`] as the counters of one thread.
+#[derive(Default)]
+pub struct ThreadReads {
+    pub pages: [Cell<u64>; Tier::ALL.len()],
+    pub round_trips: Cell<u64>,
+    pub wait_us: Cell<u64>,
+}
+
+impl ThreadReads {
+    pub(crate) const fn new() -> Self {
+        Self { pages: [const { Cell::new(0) }; Tier::ALL.len()], round_trips: Cell::new(0), wait_us: Cell::new(0) }
+    }
+
+    /// Their present values.
+    #[inline]
+    pub fn get(&self) -> PageReads {
+        PageReads {
+            pages: std::array::from_fn(|tier| self.pages[tier].get()),
+            round_trips: self.round_trips.get(),
+            wait_us: self.wait_us.get(),
+        }
+    }
+
+    pub(crate) fn set(&self, reads: PageReads) {
+        self.pages.iter().zip(reads.pages).for_each(|(counter, pages)| counter.set(pages));
+        self.round_trips.set(reads.round_trips);
+        self.wait_us.set(reads.wait_us);
     }
 }
 

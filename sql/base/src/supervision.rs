@@ -1,13 +1,17 @@
 //! The statement that a thread works for. The allocator, the stack guard and functions over values have no context to ask.
 //!
 //! This is the only thread-local state of the SQL engine. It lasts for one call of [`supervise`], so a statement can change its
-//! thread between calls. It decides when work stops, and never what the work computes.
+//! thread between calls. It decides when work stops and what it is charged, and never what the work computes. A
+//! [fiber](crate::fiber) takes all of it along when it is suspended.
 
 use std::cell::{Cell, RefCell};
+use std::ptr::NonNull;
 use std::sync::Arc;
 
 use crate::error::Result;
+use crate::fiber::{self, Fiber};
 use crate::interrupt::Interrupt;
+use crate::page_reads::{PageReads, ThreadReads};
 use crate::stack::{self, Depth};
 
 thread_local! {
@@ -16,6 +20,44 @@ thread_local! {
     pub(crate) static DEPTH: Depth = const { Depth::new() };
     /// The interrupt that ends waits for pages, memory and the log. It also applies to [`unsupervised`] work.
     static WAITS: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
+    pub(crate) static FIBER: Cell<Option<NonNull<dyn Fiber>>> = const { Cell::new(None) };
+    /// The page reads of this thread. Only differences have a meaning.
+    pub static PAGE_READS: ThreadReads = const { ThreadReads::new() };
+    /// The bytes that this thread has appended to the log, and that backpressure has not yet delayed it for.
+    pub static LOG_DEBT_BYTES: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The thread-local state of a fiber that is not running.
+pub(crate) struct SavedLocals {
+    current: *const Interrupt,
+    depth: Depth,
+    waits: Option<Arc<Interrupt>>,
+    fiber: Option<NonNull<dyn Fiber>>,
+    page_reads: PageReads,
+    log_debt_bytes: u64,
+}
+
+impl SavedLocals {
+    /// Leaves the thread as one that runs no statement.
+    pub fn take() -> Self {
+        Self {
+            current: CURRENT.replace(std::ptr::null()),
+            depth: DEPTH.with(|depth| depth.replace(Depth::new())),
+            waits: WAITS.take(),
+            fiber: FIBER.take(),
+            page_reads: PAGE_READS.with(ThreadReads::get),
+            log_debt_bytes: LOG_DEBT_BYTES.take(),
+        }
+    }
+
+    pub fn restore(self) {
+        CURRENT.set(self.current);
+        DEPTH.with(|depth| depth.replace(self.depth));
+        WAITS.set(self.waits);
+        FIBER.set(self.fiber);
+        PAGE_READS.with(|reads| reads.set(self.page_reads));
+        LOG_DEBT_BYTES.set(self.log_debt_bytes);
+    }
 }
 
 /// Runs work for the session of `interrupt`: its memory counts for that session, and [`poll`] reads that interrupt.
@@ -93,9 +135,13 @@ pub fn shielded() -> Scope {
     Scope(WAITS.with(|current| current.borrow_mut().take()))
 }
 
-/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised.
+/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised. A fiber may be preempted here even in
+/// [`shielded`] work.
 pub fn check_interrupt() -> Result<()> {
-    WAITS.with(|current| current.borrow().as_ref().map_or(Ok(()), |interrupt| interrupt.check()))
+    fiber::yield_if_preempted();
+    // The check may suspend a fiber, so the borrow ends before it.
+    let raised = WAITS.with_borrow(|current| current.as_ref().filter(|interrupt| interrupt.is_raised()).cloned());
+    raised.map_or(Ok(()), |interrupt| interrupt.check())
 }
 
 /// The interrupt of [`interruptible`], if this thread has one.

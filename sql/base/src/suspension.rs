@@ -1,4 +1,4 @@
-//! Lock waits that take no thread.
+//! Lock waits that take neither a thread nor a stack. All others are those of a [fiber](crate::fiber), or of one of a few threads.
 //!
 //! While a session allows it, a lock request that must wait joins the lock's queue, is left here, and fails with
 //! [`SqlError::suspended`]. The connection's task awaits the grant, and the session runs the statement again
@@ -8,7 +8,7 @@ use std::any::Any;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use parking_lot::Mutex;
+use crate::fiber::Mutex;
 
 use crate::error::{Result, SqlError};
 use crate::interrupt::Interrupt;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{MappedMutexGuard, Mutex, MutexGuard};
 use alluvium_base::interrupt::{Interrupt, Signature};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
@@ -13,7 +14,6 @@ use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::monitoring::usage::Source;
 use super::notifications::{Announcements, Inbox};

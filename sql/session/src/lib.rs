@@ -141,7 +141,7 @@ pub struct Server {
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
     subscription_monitors: replication::subscriptions::status::Monitors,
     /// The jobs of `pg_cron`, as the scheduler has last read them.
-    jobs: parking_lot::Mutex<Arc<Vec<JobStatus>>>,
+    jobs: alluvium_base::fiber::Mutex<Arc<Vec<JobStatus>>>,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber;
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
@@ -477,8 +478,8 @@ impl SessionContext {
             return Ok(Datum::text(""));
         }
         let _wait = self.interrupt.waiting(alluvium_base::interrupt::Wait::Sleep);
-        let thread = std::thread::current();
-        self.interrupt.set_waker(Some(Box::new(move || thread.unpark())));
+        let waker = fiber::waker();
+        self.interrupt.set_waker(Some(Box::new(move || waker.wake_by_ref())));
         let microseconds = |seconds: f64| (seconds * 1e6) as i64;
         let end_us = (self.server.clock)().saturating_add(microseconds(seconds));
         let result = loop {
@@ -487,7 +488,7 @@ impl SessionContext {
             }
             let left_us = end_us.saturating_sub((self.server.clock)());
             match u64::try_from(left_us) {
-                Ok(left_us) if left_us > 0 => std::thread::park_timeout(std::time::Duration::from_micros(left_us)),
+                Ok(left_us) if left_us > 0 => fiber::park(std::time::Duration::from_micros(left_us)),
                 _ => break Ok(Datum::text("")),
             }
         };

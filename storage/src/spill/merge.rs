@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Run, RunCursor, RunWriter, SpillError, SpillSpace};
+use super::{Run, RunCursor, SpillError};
 
 /// Cursors joined by key. Of equal keys the one of the earlier cursor comes first.
 #[derive(Debug)]
@@ -91,21 +91,6 @@ impl Merge {
             self.heap.swap(at, first);
             at = first;
         }
-    }
-
-    /// Writes the remaining entries as a new run. `distinct`: of equal keys the first only.
-    pub fn into_run(
-        mut self,
-        space: &Arc<SpillSpace>,
-        lookups_of: Option<u64>,
-        distinct: bool,
-    ) -> Result<Run, SpillError> {
-        let mut writer = RunWriter::new(space, lookups_of)?;
-        while let Some((key, value)) = self.entry() {
-            writer.push(key, value)?;
-            if distinct { self.advance_key()? } else { self.advance()? }
-        }
-        writer.finish()
     }
 }
 

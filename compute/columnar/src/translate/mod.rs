@@ -388,7 +388,12 @@ impl<'s> Translator<'s> {
     fn eval(&self) -> Arc<EvalContext> {
         match &self.source {
             Source::Nothing => Arc::new(EvalContext::detached()),
-            Source::Tables { context, .. } => context.eval.clone(),
+            Source::Tables { context, .. } => {
+                // A worker that read the catalog for a shared context could block the statement's thread, with all its fibers.
+                let eval = EvalContext::clone(&context.eval);
+                eval.types();
+                Arc::new(eval)
+            }
         }
     }
 

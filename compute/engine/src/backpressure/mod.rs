@@ -23,15 +23,14 @@ mod control;
 mod tests;
 mod watch;
 
-use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::Result;
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::LogLimit;
-use alluvium_base::supervision::check_interrupt;
+use alluvium_base::supervision::{LOG_DEBT_BYTES, check_interrupt};
 use metrics::{counter, gauge};
-use parking_lot::Mutex;
 pub(crate) use watch::Watch;
 
 use crate::blocking::{INTERRUPT_POLL, blocking};
@@ -65,14 +64,10 @@ impl BackpressureConfig {
     pub const OFF: Self = Self { ingest_lag_bytes: 0, flush_lag_bytes: 0, archive_lag_bytes: 0 };
 }
 
-thread_local! {
-    static DEBT_BYTES: Cell<u64> = const { Cell::new(0) };
-}
-
 /// Notes that this thread has appended so many bytes to the log.
 #[inline]
 pub(crate) fn charge(bytes: u64) {
-    DEBT_BYTES.with(|debt| debt.set(debt.get().saturating_add(bytes)));
+    LOG_DEBT_BYTES.with(|debt| debt.set(debt.get().saturating_add(bytes)));
 }
 
 /// See the module.
@@ -109,7 +104,7 @@ impl Backpressure {
 
     /// Pays for what this thread has appended, until interrupted. The caller holds no lock.
     pub(crate) fn pay(&self) -> Result<()> {
-        let bytes = DEBT_BYTES.take();
+        let bytes = LOG_DEBT_BYTES.take();
         if self.delay_ps_per_byte.load(Ordering::Relaxed) == 0 {
             return Ok(());
         }
@@ -118,7 +113,7 @@ impl Backpressure {
 
     /// Pays for a commit, which stands whatever happens: the wait is bounded, and a raised interrupt ends it.
     pub(crate) fn pay_commit(&self) {
-        let bytes = DEBT_BYTES.take();
+        let bytes = LOG_DEBT_BYTES.take();
         if self.delay_ps_per_byte.load(Ordering::Relaxed) != 0 {
             // An interrupt has nothing left to stop.
             let _ = self.wait(bytes, LONGEST_COMMIT_DELAY);

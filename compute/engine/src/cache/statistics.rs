@@ -7,22 +7,11 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_base::page_reads::{PageReads, Tier};
+use alluvium_base::page_reads::{PageReads, ThreadReads, Tier};
+use alluvium_base::supervision::PAGE_READS;
 use alluvium_base::usage;
 
 const HITS_PER_UPDATE: u64 = 256;
-
-struct ThreadReads {
-    pages: [Cell<u64>; Tier::ALL.len()],
-    round_trips: Cell<u64>,
-    wait_us: Cell<u64>,
-}
-
-thread_local! {
-    static READS: ThreadReads = const {
-        ThreadReads { pages: [const { Cell::new(0) }; Tier::ALL.len()], round_trips: Cell::new(0), wait_us: Cell::new(0) }
-    };
-}
 
 #[inline]
 fn add(counter: &Cell<u64>, count: u64) -> u64 {
@@ -30,20 +19,16 @@ fn add(counter: &Cell<u64>, count: u64) -> u64 {
     counter.get()
 }
 
-/// The reads of the calling thread since it began.
+/// The reads of the calling thread or fiber, from an arbitrary start.
 #[inline]
 pub(crate) fn thread_reads() -> PageReads {
-    READS.with(|reads| PageReads {
-        pages: std::array::from_fn(|tier| reads.pages[tier].get()),
-        round_trips: reads.round_trips.get(),
-        wait_us: reads.wait_us.get(),
-    })
+    PAGE_READS.with(ThreadReads::get)
 }
 
 /// Charges pages that were fetched to the calling thread.
 pub(super) fn charge(tier: Tier, pages: u64) {
     usage::count_reads(pages);
-    READS.with(|reads| add(&reads.pages[tier as usize], pages));
+    PAGE_READS.with(|reads| add(&reads.pages[tier as usize], pages));
 }
 
 /// The reads of all threads.
@@ -59,7 +44,7 @@ impl ReadTotals {
     #[inline]
     pub(super) fn hit(&self) {
         usage::count_hit();
-        if READS.with(|reads| add(&reads.pages[Tier::Memory as usize], 1)).is_multiple_of(HITS_PER_UPDATE) {
+        if PAGE_READS.with(|reads| add(&reads.pages[Tier::Memory as usize], 1)).is_multiple_of(HITS_PER_UPDATE) {
             self.fetched(Tier::Memory, HITS_PER_UPDATE);
         }
     }
@@ -74,7 +59,7 @@ impl ReadTotals {
     pub(super) fn waited(&self, round_trips: u64, time: Duration) {
         let wait_us = time.as_micros() as u64;
         usage::count_read_wait(wait_us);
-        READS.with(|reads| (add(&reads.round_trips, round_trips), add(&reads.wait_us, wait_us)));
+        PAGE_READS.with(|reads| (add(&reads.round_trips, round_trips), add(&reads.wait_us, wait_us)));
         self.round_trips.fetch_add(round_trips, Ordering::Relaxed);
         self.wait_us.fetch_add(wait_us, Ordering::Relaxed);
     }

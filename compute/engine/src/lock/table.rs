@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{Condvar, Mutex, MutexGuard};
 use alluvium_base::store::{Interrupt, WaitPolicy};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 use tokio::time::Instant;

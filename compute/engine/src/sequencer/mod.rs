@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::catalog_history::{CatalogDelta, CatalogHistory};
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{Condvar, Mutex, MutexGuard};
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::TreeError;
@@ -40,7 +41,6 @@ pub(crate) use attach::{Attached, LargeBatch};
 use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::Signature;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::page::meta::CATALOG_TREE;
 use alluvium_storage::{Lsn, TreeId};
 use foldhash::quality::FixedState;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::admission::{Admission, LONG_TURN};

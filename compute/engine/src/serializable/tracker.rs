@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::Lsn;
-use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
 
 use super::admission::{Admission, Scopes};

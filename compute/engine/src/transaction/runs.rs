@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::fiber;
 use alluvium_storage::TreeId;
-use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
+use alluvium_storage::spill::{Merge, Run, RunWriter, SpillError, SpillSpace};
 use bytes::Bytes;
 
 use super::writes::{Write, spill_failed, spilled_key};
@@ -42,6 +43,7 @@ impl SpilledRun {
         }
         let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, BTreeMap::new());
         while let Some((tree, key, write)) = entries.next() {
+            fiber::yield_if_preempted();
             if entries.peek().is_none_or(|(next, ..)| *next != tree) {
                 trees.insert(tree, key.to_vec());
             }
@@ -151,9 +153,7 @@ impl Runs {
                 end -= 1;
                 continue;
             }
-            let entries = runs.iter().map(|run| run.run.entries()).sum();
-            let merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run)).map_err(spill_failed)?;
-            let run = Arc::new(merge.into_run(space, Some(entries), true).map_err(spill_failed)?);
+            let run = Arc::new(merged(runs, space).map_err(spill_failed)?);
             let mut trees = BTreeMap::<TreeId, Vec<u8>>::new();
             for (tree, last) in runs.iter().flat_map(|run| &run.trees) {
                 if trees.get(tree).is_none_or(|known| known < last) {
@@ -166,4 +166,16 @@ impl Runs {
         }
         Ok(())
     }
+}
+
+/// One run with the newest write to each key of several, which come oldest first.
+fn merged(runs: &[SpilledRun], space: &Arc<SpillSpace>) -> Result<Run, SpillError> {
+    let mut merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run))?;
+    let mut writer = RunWriter::new(space, Some(runs.iter().map(|run| run.run.entries()).sum()))?;
+    while let Some((key, value)) = merge.entry() {
+        fiber::yield_if_preempted();
+        writer.push(key, value)?;
+        merge.advance_key()?;
+    }
+    writer.finish()
 }

@@ -13,7 +13,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn end_group(&mut self) -> Result<()> {
         if self.session.has_implicit_transaction() {
             let class = SchedulingClass::of(self.session.commit_is_quick());
-            self.run_with_notices(class, |session, _| session.end_statement_group()).0?;
+            let class = self.hooks.place(class, || self.session.commit_may_lock());
+            self.run_with_notices(class, |session, _| session.end_statement_group()).await.0?;
         } else {
             self.session.end_statement_group()?;
         }

@@ -19,7 +19,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     session.context().interrupt.check()?;
                     session.copy_done()
                 });
-                done.0.map(Some)
+                done.await.0.map(Some)
             }
             Frontend::CopyFail(reason) => Err(self.session.copy_fail(reason)),
             // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
@@ -60,18 +60,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
-    /// All CopyData messages that have arrived, in one blocking section: clients may send a message a row.
+    /// All CopyData messages that have arrived, in one piece of work: clients may send a message a row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
         let mut input = std::mem::take(&mut self.input);
-        let (taken, _) = self.run_with_notices(SchedulingClass::Normal, |session, _| {
-            // Another message, one that is still arriving, or a bad one: the next round looks at it.
-            while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(&input) {
-                session.context().interrupt.check()?;
-                session.copy_data(&input[5..5 + body_bytes])?;
-                input.advance(5 + body_bytes);
-            }
-            Ok(())
-        });
+        let (taken, _) = self
+            .run_with_notices(SchedulingClass::Normal, |session, _| {
+                // Another message, one that is still arriving, or a bad one: the next round looks at it.
+                while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(&input) {
+                    session.context().interrupt.check()?;
+                    session.copy_data(&input[5..5 + body_bytes])?;
+                    input.advance(5 + body_bytes);
+                }
+                Ok(())
+            })
+            .await;
         self.input = input;
         if self.input.is_empty() && self.input.capacity() > 4 * limits::COPY_READ_BYTES {
             self.input = BytesMut::new();
@@ -86,12 +88,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn copy_out(&mut self) -> Result<String> {
         loop {
             let class = self.session.bulk_scheduling_class();
-            let (tag, _) = self.run_with_notices(class, |session, output| {
-                session.copy_out(&mut |line: &[u8]| {
-                    backend::message(output, b'd', |out| out.extend_from_slice(line));
-                    output.len() < limits::OUTPUT_FLUSH_BYTES
+            let (tag, _) = self
+                .run_with_notices(class, |session, output| {
+                    session.copy_out(&mut |line: &[u8]| {
+                        backend::message(output, b'd', |out| out.extend_from_slice(line));
+                        output.len() < limits::OUTPUT_FLUSH_BYTES
+                    })
                 })
-            });
+                .await;
             if let Some(tag) = tag? {
                 backend::copy_done(&mut self.output);
                 self.await_commit().await?;

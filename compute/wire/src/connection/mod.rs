@@ -4,10 +4,10 @@
 //! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`BufferedResponses`]).
 //! A commit is awaited before the message that tells of it enters the buffer.
 //!
-//! Statements run on the connection's task. Whatever may take more than a millisecond enters a blocking section, so that
-//! other connections go on: reading large values, parsing and planning (a short statement may fold long constants), and
-//! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
-//! A lock wait suspends the task, if the statement can be run again ([`Session::suspend_lock_waits`]).
+//! Point work runs on the connection's task, which yields now and then: what the plan cache knows, and short. Whatever may take more
+//! than a millisecond enters a blocking section or runs on a fiber ([`Placement`]), so that other connections go on: reading large
+//! values, parsing and planning (a short statement may fold long constants), and all other statements.
+//! A lock wait suspends the task if the statement can be run again ([`Session::suspend_lock_waits`]), and otherwise its fiber.
 
 mod commit;
 mod copy;
@@ -39,6 +39,7 @@ use super::frontend::{self, Bind, Frontend, Malformed, Target};
 use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
 use super::keepalive::Keepalive;
+use super::placement::Placement;
 use super::rows::Rows;
 use super::{backend, limits};
 
@@ -101,6 +102,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         output: Vec<u8>,
         mut session: Session,
         watched: Option<Arc<Watched>>,
+        placement: Arc<Placement>,
     ) -> Self {
         session.suspend_lock_waits();
         let interrupted = Arc::new(Notify::new());
@@ -108,9 +110,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
         let stream = BufferedResponses::new(stream);
-        interrupt.set_wait_observer(stream.releaser());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
-        let hooks = Hooks::new(interrupt, watched);
+        let hooks = Hooks::new(interrupt, watched, placement, stream.releaser());
         let encoding = session.context().settings.lock().typed().client_encoding;
         Self {
             stream,
@@ -331,7 +332,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Mode::CopyIn { simple, .. } => return self.handle_copy(message, simple).await,
             _ => {}
         }
-        self.reload_settings(&message)?;
+        if let Some(class) = self.due_reload(&message) {
+            Box::pin(self.reload_settings(class)).await?;
+        }
         match message {
             Frontend::Query(text) => self.query(text).await,
             Frontend::Sync => {
@@ -370,19 +373,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.session.begin_request(Request::Parse(query));
                 let query = &*self.session.conforming(query);
                 let session = &mut self.session;
-                if !self
-                    .hooks
-                    .run(SchedulingClass::Point, || session.prepare_known(statement, query, &parameter_types))?
-                {
-                    self.hooks.run(SchedulingClass::Normal, || session.prepare(statement, query, &parameter_types))?;
+                if !self.hooks.run_point(|| session.prepare_known(statement, query, &parameter_types))? {
+                    let prepare = || session.prepare(statement, query, &parameter_types);
+                    self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
                 backend::parse_complete(&mut self.output);
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
                 self.session.begin_request(Request::Bind(statement));
                 let (class, session) = (SchedulingClass::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
-                self.hooks
-                    .run(class, || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats))?;
+                let class = self.hooks.place(class, || session.bind_may_lock(statement));
+                let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
+                self.hooks.run(class, bind).await?;
                 backend::bind_complete(&mut self.output);
             }
             Frontend::Describe { target: Target::Statement, name } => {
@@ -417,14 +419,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
                 loop {
                     let class = self.session.scheduling_class(portal);
-                    let mut before = 0;
-                    let (fetched, earlier) = self.run_with_notices(class, |session, output| {
+                    let (place, mut before) = (self.hooks.place(class, || self.session.may_lock_late(portal)), 0);
+                    let fetch = self.run_with_notices(place, |session, output| {
                         before = output.len();
                         match class {
                             SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
                             _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
                         }
                     });
+                    let (fetched, earlier) = fetch.await;
                     let Ok(Some(fetched)) = fetched else {
                         self.prepare_restart(fetched.err(), earlier + before).await?;
                         continue;
@@ -467,7 +470,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn query(&mut self, text: &str) -> Result<(), End> {
         self.begin_activity(text);
         self.session.begin_request(Request::Query(text));
-        if self.is_replication && self.replication_command(text)? {
+        if self.is_replication && Box::pin(self.replication_command(text)).await? {
             return Ok(());
         }
         let text = &*self.session.conforming(text);
@@ -493,7 +496,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         drop(timer);
         let (class, session) = (SchedulingClass::of(text.len() <= limits::QUICK_TEXT_BYTES), &mut self.session);
-        match self.hooks.run(class, move || session.parse_script(text)) {
+        match self.hooks.run(class, move || session.parse_script(text)).await {
             Ok(statements) if statements.is_empty() => {
                 backend::empty_query(&mut self.output);
                 self.ready();
@@ -549,7 +552,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         loop {
             let class = if is_started { self.session.simple_scheduling_class() } else { SchedulingClass::Normal };
             let (statement, encoding, mut before) = (statement.take(), self.encoding, 0);
-            let (fetched, earlier) = self.run_with_notices(class, |session, output| {
+            let place = self.hooks.place(class, || self.session.simple_may_lock_late());
+            let fetch = self.run_with_notices(place, |session, output| {
                 before = output.len();
                 if !is_started {
                     let columns = match statement {
@@ -566,6 +570,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
                 }
             });
+            let (fetched, earlier) = fetch.await;
             let Ok(Some(fetched)) = fetched else {
                 self.prepare_restart(fetched.err(), earlier + before).await?;
                 continue;

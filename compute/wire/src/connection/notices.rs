@@ -10,7 +10,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Runs work that appends to the output it is given, and returns its result and the bytes of output that precede the given ones.
     /// Point work ends within microseconds, so its notices wait for its answer.
     #[inline]
-    pub(super) fn run_with_notices<T: Send>(
+    pub(super) async fn run_with_notices<T: Send>(
         &mut self,
         class: SchedulingClass,
         work: impl FnOnce(&mut Session, &mut Vec<u8>) -> Result<T> + Send,
@@ -19,7 +19,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if lends {
             self.stream.lend(output, session.context(), self.encoding);
         }
-        let result = self.hooks.run(class, || work(session, output));
+        let result = self.hooks.run(class, || work(session, output)).await;
         (result, if lends { self.stream.take_back(&mut self.output) } else { 0 })
     }
 }

@@ -1,27 +1,30 @@
 //! The point at which a connection takes up the values of ALTER SYSTEM: before a message that may begin a transaction.
 
 use alluvium_base::error::SqlState;
+use alluvium_session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End};
 use crate::frontend::Frontend;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Reloads the session's settings, if that is due. It precedes the statement's timer and its entry in the log, which read them.
+    /// The class of the reload that must precede a message, if one is due.
     #[inline]
-    pub(super) fn reload_settings(&mut self, message: &Frontend<'_>) -> Result<(), End> {
-        if !matches!(
+    pub(super) fn due_reload(&self, message: &Frontend<'_>) -> Option<SchedulingClass> {
+        let may_begin = matches!(
             message,
             Frontend::Query(_) | Frontend::Parse { .. } | Frontend::Bind(_) | Frontend::FunctionCall(_)
-        ) {
-            return Ok(());
-        }
-        let Some(class) = self.session.due_reload() else { return Ok(()) };
+        );
+        if may_begin { self.session.due_reload() } else { None }
+    }
+
+    /// Reloads the session's settings. It precedes the statement's timer and its entry in the log, which read them.
+    pub(super) async fn reload_settings(&mut self, class: SchedulingClass) -> Result<(), End> {
         self.forget_late_cancel();
         // The catalog may have to come from page servers.
         let _timer = self.statement_timer();
         let session = &mut self.session;
-        match self.hooks.run(class, || session.reload_settings()) {
+        match self.hooks.run(class, || session.reload_settings()).await {
             Err(error) if error.state() == SqlState::DATABASE_DROPPED || self.hooks.has_panicked() => {
                 return self.tell_error(&error);
             }

@@ -39,9 +39,9 @@ fn copy_data(out: &mut Vec<u8>, frame: SenderFrame<'_>) {
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Answers a Query message of a replication connection. False: it is SQL.
-    pub(super) fn replication_command(&mut self, text: &str) -> Result<bool, End> {
+    pub(super) async fn replication_command(&mut self, text: &str) -> Result<bool, End> {
         let session = &mut self.session;
-        let done = match self.hooks.run(SchedulingClass::Normal, || session.run_replication_command(text)) {
+        let done = match self.hooks.run(SchedulingClass::Normal, || session.run_replication_command(text)).await {
             Ok(None) => return Ok(false),
             Ok(Some(reply)) => self.tell_reply(reply),
             Err(error) => Err(error),
@@ -94,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// The inner result is that of the command.
     async fn exchange(&mut self, stream: &mut Stream) -> Result<Result<()>, End> {
         while !self.take_replies(stream)? {
-            if let Err(error) = self.hooks.interrupt.check().and_then(|()| self.refill(stream)) {
+            if let Err(error) = self.refill(stream).await {
                 return Ok(Err(error));
             }
             if let Err(error) = self.next_event(stream).await? {
@@ -136,15 +136,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     /// Fills the output with changes and a keepalive, if it is empty.
-    fn refill(&mut self, stream: &mut Stream) -> Result<()> {
+    async fn refill(&mut self, stream: &mut Stream) -> Result<()> {
+        self.hooks.interrupt.check()?;
         if !self.output.is_empty() {
             return Ok(());
         }
         if stream.caught_up.is_none() {
             let (sender, output) = (&mut stream.sender, &mut self.output);
-            let is_caught_up = self.hooks.run(SchedulingClass::Normal, || {
-                sender.produce(limits::OUTPUT_FLUSH_BYTES, &mut |frame| copy_data(output, frame))
-            })?;
+            let is_caught_up = self
+                .hooks
+                .run(SchedulingClass::Normal, || {
+                    sender.produce(limits::OUTPUT_FLUSH_BYTES, &mut |frame| copy_data(output, frame))
+                })
+                .await?;
             stream.caught_up = is_caught_up.then(Instant::now);
             self.tell_notices();
         }

@@ -1,4 +1,4 @@
-//! Statements that run again: after a lock wait, or in a blocking section because they were not point work.
+//! Statements that run again: after a lock wait, or off their task because they were not point work.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_session::{Columns, SchedulingClass};
@@ -19,12 +19,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Starts the statement of a Query message if the plan cache has it, once its tables are locked.
     pub(super) async fn run_repeated(&mut self, text: &str) -> Result<Option<Columns>> {
-        loop {
-            let session = &mut self.session;
-            match self.hooks.run(SchedulingClass::Point, || session.run_repeated(text)) {
-                Err(error) => self.hooks.await_lock(error).await?,
-                started => return started,
-            }
+        let mut started = self.hooks.run_point(|| self.session.run_repeated(text));
+        while let Err(error) = started {
+            self.hooks.await_lock(error).await?;
+            // A statement is suspended only so many times.
+            let (class, session) = (self.hooks.place(SchedulingClass::Point, || true), &mut self.session);
+            started = Box::pin(self.hooks.run(class, || session.run_repeated(text))).await;
         }
+        started
     }
 }

@@ -536,22 +536,7 @@ pub trait Store: Send + Sync {
     /// Waits on this thread until `lsn` is durable. An engine that is driven by a runtime overrides it, so that
     /// the waiting thread is not one that the log's answer needs.
     fn block_until_durable(&self, lsn: Lsn) -> Result<()> {
-        /// Wakes the thread that waits.
-        struct Unpark(std::thread::Thread);
-        impl std::task::Wake for Unpark {
-            fn wake(self: Arc<Self>) {
-                self.0.unpark();
-            }
-        }
-        let waker = Arc::new(Unpark(std::thread::current())).into();
-        let mut context = std::task::Context::from_waker(&waker);
-        let mut future = self.wait_durable(lsn);
-        loop {
-            match future.as_mut().poll(&mut context) {
-                std::task::Poll::Ready(result) => return result,
-                std::task::Poll::Pending => std::thread::park(),
-            }
-        }
+        crate::fiber::block_on(self.wait_durable(lsn))
     }
     /// Whether this is a read replica: all transactions are read-only.
     fn is_standby(&self) -> bool {

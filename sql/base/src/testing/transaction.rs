@@ -5,9 +5,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::fiber::Mutex;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::cursor::{MemoryCursor, as_slice, is_empty};
 use super::locks::{LockMode, LockName, Owner};

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{Mutex, MutexGuard};
 use alluvium_base::store::{Store, Transaction};
 use alluvium_base::striped::Striped;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
 
 use super::number_block::NumberBlock;
 

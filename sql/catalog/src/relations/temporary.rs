@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use alluvium_base::fiber::Mutex;
 
 use crate::Oid;
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use parking_lot::Mutex;
+use alluvium_base::fiber::Mutex;
 
 use crate::Oid;
 

@@ -8,6 +8,7 @@ mod locks;
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Oid, PartitionSet, Table};
@@ -16,7 +17,6 @@ use alluvium_planner::{PlanContext, partition_key, plan, plan_member};
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 pub use locks::PartitionLocks;
-use parking_lot::Mutex;
 
 use super::compile::compile_member;
 use super::operators::eval_into;

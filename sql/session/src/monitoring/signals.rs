@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber;
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Oid, SIGNAL_BACKEND_OID};
 use alluvium_types::Datum;
@@ -80,7 +81,7 @@ impl SessionContext {
                 break;
             }
             self.interrupt.check()?;
-            std::thread::park_timeout(Duration::from_millis(POLL_MS));
+            fiber::sleep(Duration::from_millis(POLL_MS));
         }
         Ok(remaining())
     }

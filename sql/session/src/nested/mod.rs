@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Statement;
 use alluvium_catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
 use alluvium_executor::Execution;
@@ -23,7 +24,6 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
-use parking_lot::Mutex;
 
 pub(crate) use self::call::procedure_columns;
 pub(crate) use self::procedural::{Instances, in_source};

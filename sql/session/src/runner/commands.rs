@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::{Privilege, Relation};
 use alluvium_ddl::DdlContext;
 use alluvium_executor::StatementRunner;
 use alluvium_syntax::ast::{LockTable, ParsedStatement, Statement};
-use parking_lot::Mutex;
 use rand::RngCore;
 
 use super::Runner;

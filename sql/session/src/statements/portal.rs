@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store;
 use alluvium_catalog::Oid;
@@ -14,7 +15,6 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
-use parking_lot::Mutex;
 
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use crate::context::EarlierEval;

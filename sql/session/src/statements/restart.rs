@@ -5,7 +5,7 @@
 //!
 //! No side effect is repeated. `nextval` gives the values of the earlier attempts again. Anything else that has one, or might
 //! have one, first calls `Suspension::forbid`: routines, triggers, notices, `random`, and most functions of the session. Later waits
-//! then take a thread. The clock and new UUIDs are read anew, which no client can tell from a slower first attempt.
+//! then suspend the fiber, or keep the thread. The clock and new UUIDs are read anew, which no client can tell from a slower first attempt.
 //!
 //! DDL and COPY are suspended only before they have read or written a row, and then start from the beginning.
 
@@ -18,6 +18,7 @@ use alluvium_syntax::ast::{Ddl, Execute, ObjectKind, ParsedStatement};
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 
+use super::prepared::is_plannable;
 use super::simple::Unstarted;
 use crate::{Fetched, Prepared, RowSink, Session, SessionContext};
 
@@ -56,6 +57,30 @@ impl Session {
     /// `run_statement`.
     pub fn suspend_lock_waits(&mut self) {
         self.restart.is_enabled = true;
+    }
+
+    /// Whether a portal's point work might request a lock when it can no longer be suspended.
+    pub fn may_lock_late(&self, portal: &str) -> bool {
+        let Some(portal) = self.portals.get(portal) else { return false };
+        match portal.prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
+            _ if self.restart.suspensions > 0 => true,
+            Some(ast) if is_plannable(ast) => {
+                let generic = || portal.prepared.generic_plan(&self.context, &self.context.catalog_at_hand()?);
+                let plan = portal.plan.clone().or_else(generic);
+                plan.is_none_or(|plan| plan.locks_rows || plan.planned.plan.calls_volatile())
+            }
+            _ => self.commit_may_lock(),
+        }
+    }
+
+    /// Whether the commit of the transaction might request a lock.
+    pub fn commit_may_lock(&self) -> bool {
+        self.context.may_have_written()
+    }
+
+    /// Whether binding a statement might request a lock: the constraints of a domain can call routines.
+    pub fn bind_may_lock(&self, statement: &str) -> bool {
+        self.named_statement(statement).is_ok_and(|named| named.prepared.parameters.iter().any(|own| own.has_domain()))
     }
 
     /// Runs work that is repeated if a lock wait suspends it.

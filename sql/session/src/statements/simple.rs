@@ -238,6 +238,11 @@ impl Session {
     pub fn simple_scheduling_class(&self) -> SchedulingClass {
         self.scheduling_class(SIMPLE)
     }
+
+    /// [`Session::may_lock_late`] of the simple query's statement.
+    pub fn simple_may_lock_late(&self) -> bool {
+        self.may_lock_late(SIMPLE)
+    }
 }
 
 /// Types of a shape's parameters; strings are what they stand beside.

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Leaf;
 use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
@@ -28,8 +29,8 @@ use bytes::Bytes;
 use format::{FormatError, Reader, Writer};
 pub(crate) use format::{decode_column, encode_column, unshared};
 use futures::{StreamExt, TryStreamExt, stream};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::columns::id::{ColumnId, ColumnType};
@@ -355,17 +356,18 @@ impl StoredCopies {
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `layout` is given its columns.
+    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked on `runtime`.
     pub(crate) async fn load(
         &self,
         tree: TreeId,
         layout: impl FnOnce(Vec<ColumnId>) -> alluvium_base::error::Result<Layout>,
+        runtime: &Handle,
     ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        let loaded = self.load_state(&entry, layout(entry.columns.clone())?).await;
+        let loaded = self.load_state(&entry, layout(entry.columns.clone())?, runtime).await;
         if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
             self.objects.report(discarded(key));
         }
@@ -378,7 +380,7 @@ impl StoredCopies {
         unusable.extend(manifest.tables.get(&tree.0.0).map(|entry| entry.name.clone()));
     }
 
-    async fn load_state(&self, entry: &Entry, layout: Layout) -> Result<Loaded> {
+    async fn load_state(&self, entry: &Entry, layout: Layout, runtime: &Handle) -> Result<Loaded> {
         let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
         if state.types != layout.types {
             return Err(StoredError::OtherTypes);
@@ -390,7 +392,7 @@ impl StoredCopies {
             .map(|name| {
                 let (objects, key, layout) = (self.objects.clone(), self.key(&name), layout.clone());
                 // A task of its own: unpacking takes longer than reading.
-                let task = tokio::spawn(async move {
+                let task = runtime.spawn(async move {
                     let bytes = get(&objects, &key).await?;
                     let length = bytes.len();
                     let read = Reader::open::<()>(&key, bytes);

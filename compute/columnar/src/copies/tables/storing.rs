@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::{self, Mutex};
 use alluvium_base::store::Interrupt;
 use alluvium_storage::TreeId;
 use alluvium_storage::object::ObjectStore;
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
@@ -52,7 +52,9 @@ impl Storing {
             is_due
         };
         if is_due {
-            match self.runtime.block_on(async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await }) {
+            let refresh = async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await };
+            let refreshed = if fiber::is_running() { fiber::block_on(refresh) } else { self.runtime.block_on(refresh) };
+            match refreshed {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "cannot list the columnar table copies in the object store"),
                 Err(_) => tracing::warn!("timed out listing the columnar table copies in the object store"),
@@ -103,7 +105,7 @@ impl Tables {
     fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
         let (table, began) = (&source.table, Instant::now());
         let layout = |columns| Layout::new(table, columns, &self.cache);
-        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, layout))?;
+        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, layout, &storing.runtime))?;
         let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Suspension, TableLockMode, Transaction, WaitPolicy};
 use alluvium_storage::TreeId;
-use parking_lot::Mutex;
 
 use super::EngineTransaction;
 

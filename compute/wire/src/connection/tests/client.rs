@@ -14,6 +14,7 @@ use tokio::io::{AsyncWriteExt, DuplexStream};
 
 use super::{next_message, query};
 use crate::connection::{Connection, End};
+use crate::placement::Placement;
 
 /// The outcome of a statement whose task is suspended in a lock wait.
 pub const WAITING: &str = "waiting";
@@ -49,7 +50,8 @@ impl Client {
         let session = server.connect(request).expect("postgres may connect");
         let interrupt = session.context().interrupt.clone();
         let (pipe, served) = tokio::io::duplex(1 << 16);
-        let connection = Box::pin(Connection::new(served, BytesMut::new(), Vec::new(), session, None).run());
+        let placement = Arc::new(Placement::new(crate::default_statement_threads()));
+        let connection = Box::pin(Connection::new(served, BytesMut::new(), Vec::new(), session, None, placement).run());
         let mut client = Self { connection, pipe, interrupt };
         client.answer().await;
         // A wait that takes the thread then fails its test instead of hanging it.

@@ -10,6 +10,7 @@ mod partition_set;
 use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::supervision::unsupervised;
 use alluvium_types::{DataType, PartitionEntry};
 pub use bound::{BoundValue, PartitionBound, RangeValue};
 use foldhash::quality::FixedState;
@@ -319,7 +320,7 @@ impl Catalog {
     /// The partitions of a partitioned table with their bounds.
     pub fn partitions(&self, table: Oid) -> Option<&Arc<PartitionSet>> {
         let (derived, key) = (self.child_index.summaries.get(&table)?, self.table(table)?.inheritance.key.as_ref()?);
-        Some(derived.partitions.get_or_init(|| Arc::new(PartitionSet::new(key, self.children(table)))))
+        Some(derived.partitions.get_or_init(|| unsupervised(|| Arc::new(PartitionSet::new(key, self.children(table))))))
     }
 
     /// Whether a descendant of a table is adapted to an older snapshot.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_base::usage::CpuMeter;
@@ -18,7 +19,6 @@ use alluvium_settings::Scope;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Datum, Row};
-use parking_lot::Mutex;
 
 use super::choice::{Advice, saving};
 use super::queries::{Analysis, parse_sample, parse_values};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber;
 use alluvium_base::store::Transaction;
 use alluvium_catalog::Oid;
 use alluvium_decoding::slots::HeldSlot;
@@ -97,7 +98,7 @@ impl SessionContext {
                 Err(error) if error.state() == SqlState::OBJECT_IN_USE => self.interrupt.check()?,
                 outcome => return outcome,
             }
-            std::thread::park_timeout(RETRY_INTERVAL);
+            fiber::sleep(RETRY_INTERVAL);
         }
         attempt()
     }

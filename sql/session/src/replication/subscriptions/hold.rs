@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber;
 use alluvium_base::store::StatementMode;
 use alluvium_catalog::{Oid, Subscription};
 use alluvium_storage::Lsn;
@@ -85,7 +86,7 @@ impl SessionContext {
             {
                 return Err(wrong_state(name, "has failed").with_detail(last.error.message()));
             }
-            std::thread::park_timeout(POLL_INTERVAL);
+            fiber::sleep(POLL_INTERVAL);
         }
     }
 

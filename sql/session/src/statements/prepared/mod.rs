@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Transaction;
+use alluvium_base::supervision::unsupervised;
 use alluvium_catalog::Catalog;
 use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
@@ -18,7 +20,6 @@ use alluvium_storage::TreeId;
 use alluvium_syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
-use parking_lot::Mutex;
 
 pub(crate) use self::validated::ValidatedPlans;
 use self::variants::Variants;
@@ -312,7 +313,8 @@ impl Prepared {
     pub(crate) fn takes_values(&self) -> bool {
         *self.takes_values.get_or_init(|| {
             let parsed = self.parsed.as_ref();
-            parsed.is_some_and(|parsed| takes_values(&parsed.ast, self.parameters.len()))
+            // The stack guard of a deep walk polls, and a fiber must not be suspended in a shared initialiser.
+            parsed.is_some_and(|parsed| unsupervised(|| takes_values(&parsed.ast, self.parameters.len())))
         })
     }
 
