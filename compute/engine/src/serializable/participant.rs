@@ -240,11 +240,17 @@ impl Participant {
             }
         }
         let is_drained = admission.is_closed(Instant::now()) && !state.conflicts.has_writers_in(self.database());
-        if self.is_in_round.load(Ordering::Relaxed) {
-            state.roles.admission(self.login()).rounds.end_turn(*joined_at, Instant::now());
-        } else if let Some(signature) = self.signature.get().filter(|_| has_failed && !held_turn) {
+        if let Some(signature) = self.signature.get() {
+            let (rounds, now) = (&mut state.roles.admission(self.login()).rounds, Instant::now());
             let first_key = self.first_read.get().map_or(signature.catalog_version, |(_, key)| *key);
-            state.roles.admission(self.login()).rounds.fail(signature.hash, first_key, *joined_at, Instant::now());
+            if !has_failed {
+                rounds.succeed(signature.hash, first_key, now);
+            }
+            if self.is_in_round.load(Ordering::Relaxed) {
+                rounds.end_turn(*joined_at, now);
+            } else if has_failed && !held_turn {
+                rounds.fail(signature.hash, first_key, *joined_at, now);
+            }
         }
         if held_turn || held_requested_turn || self.writer().is_some() && (is_drained || !state.conflicts.has_writers())
         {

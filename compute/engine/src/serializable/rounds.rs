@@ -1,10 +1,11 @@
 //! [`Rounds`]: progress for a retry in another session that cannot be told from equal transactions which succeed.
 //!
-//! A *streak* counts the failures, in quick succession or after equal pauses, of transactions with one signature and one first key. Successes do not end it.
+//! A *streak* counts the failures of transactions with one signature and one first key. Successes do not end it.
 //! A long streak opens a *round*: every transaction with that signature which asks to begin during it gets a turn, and so does the retry.
 //!
 //! Fair rivals for a row make streaks too, so rounds get only a small share of the time, and the oldest streak goes first.
-//! Failures with other keys or after irregular long pauses make no streak: every busy workload has them, and would stall in rounds.
+//! Every busy workload has failures after irregular long pauses, and would stall in rounds. Such a pause therefore ends the streak if
+//! it has shown that a retry has a chance: an equal transaction has succeeded, and there was room for another between the successes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +17,12 @@ use super::retries::LONGEST_PAUSE;
 
 /// The failures of a streak that open a round.
 pub(super) const FAILURES_BEFORE_ROUND: u32 = 10;
-/// The longest pause that a round outlasts. A longer one must equal the one before, and the round is put off until its end.
+/// The longest pause that a round outlasts. After a longer one, the round is put off until the same pause would end.
 pub(super) const STREAK_PAUSE: Duration = Duration::from_millis(500);
 /// The difference up to which pauses are equal.
 const PAUSE_TOLERANCE: Duration = SHORTEST_TURN;
+/// A retry has a chance if it could have begun and succeeded in one part in so many of a pause.
+const CHANCE_SHARE: u32 = 10;
 /// The streaks that are remembered. Beyond it, the one that has been idle longest is forgotten.
 pub(super) const STREAK_LIMIT: usize = 256;
 /// Rounds, with their turns, take one part in so many of the time.
@@ -32,17 +35,57 @@ struct Streak {
     /// The longest of the pauses up to [`STREAK_PAUSE`].
     longest_pause: Duration,
     last_pause: Duration,
+    /// The greatest difference between two consecutive pauses beyond [`STREAK_PAUSE`].
+    jitter: Duration,
+    last_duration: Duration,
+    /// The end of the last success since `failed_at`.
+    succeeded_at: Option<Instant>,
+    /// The time from `failed_at` to `succeeded_at` in which an attempt could have begun, and ended before the next success.
+    room: Duration,
 }
 
 impl Streak {
-    /// The times between which the next attempt is expected to begin.
+    fn new(began: Instant) -> Self {
+        Self {
+            failures: Failures::default(),
+            failed_at: began,
+            began_at: began,
+            longest_pause: Duration::ZERO,
+            last_pause: Duration::ZERO,
+            jitter: Duration::ZERO,
+            last_duration: Duration::ZERO,
+            succeeded_at: None,
+            room: Duration::ZERO,
+        }
+    }
+
+    /// `room`, up to a later time.
+    fn room_until(&self, end: Instant) -> Duration {
+        let gap = end.saturating_duration_since(self.succeeded_at.unwrap_or(self.failed_at));
+        self.room + gap.saturating_sub(self.last_duration)
+    }
+
+    /// Notes the pause before an attempt. False: it ends the streak.
+    fn outlasts(&mut self, pause: Duration) -> bool {
+        if pause <= STREAK_PAUSE {
+            self.longest_pause = self.longest_pause.max(pause);
+            return true;
+        }
+        let difference = pause.abs_diff(self.last_pause);
+        if self.last_pause > STREAK_PAUSE {
+            self.jitter = self.jitter.max(difference);
+        }
+        let had_chance = self.succeeded_at.is_some() && self.room_until(self.failed_at + pause) * CHANCE_SHARE >= pause;
+        pause <= LONGEST_PAUSE && (difference <= PAUSE_TOLERANCE || !had_chance)
+    }
+
+    /// The times between which the next attempt is expected to begin. They are at most twice [`STREAK_PAUSE`] apart.
     fn next_attempt(&self) -> (Instant, Instant) {
-        let delay = if self.last_pause > STREAK_PAUSE {
-            self.last_pause.saturating_sub(PAUSE_TOLERANCE)
-        } else {
-            Duration::ZERO
-        };
-        (self.failed_at + delay, self.failed_at + self.longest_pause.max(self.last_pause) + PAUSE_TOLERANCE)
+        if self.last_pause <= STREAK_PAUSE {
+            return (self.failed_at, self.failed_at + self.longest_pause + PAUSE_TOLERANCE);
+        }
+        let (expected, margin) = (self.failed_at + self.last_pause, self.jitter.clamp(PAUSE_TOLERANCE, STREAK_PAUSE));
+        (expected - margin, expected + margin)
     }
 
     /// Whether it has earned a round, and its next failure is still expected.
@@ -77,23 +120,15 @@ impl Rounds {
     /// Notes a failure outside a turn.
     pub(super) fn fail(&mut self, signature: u64, first_key: u64, began: Instant, now: Instant) {
         let key = (signature, first_key);
-        let new = || Streak {
-            failures: Failures::default(),
-            failed_at: began,
-            began_at: began,
-            longest_pause: Duration::ZERO,
-            last_pause: Duration::ZERO,
-        };
-        let streak = self.streaks.entry(key).or_insert_with(new);
+        let streak = self.streaks.entry(key).or_insert_with(|| Streak::new(began));
         // Attempts of one transaction do not overlap.
         let Some(pause) = began.checked_duration_since(streak.failed_at) else { return };
-        if pause <= STREAK_PAUSE {
-            streak.longest_pause = streak.longest_pause.max(pause);
-        } else if pause > LONGEST_PAUSE || pause.abs_diff(streak.last_pause) > PAUSE_TOLERANCE {
-            *streak = new();
+        if !streak.outlasts(pause) {
+            *streak = Streak::new(began);
         }
         streak.failures.note(now - began);
-        (streak.failed_at, streak.last_pause) = (now, pause);
+        (streak.failed_at, streak.last_pause, streak.last_duration) = (now, pause, now - began);
+        (streak.succeeded_at, streak.room) = (None, Duration::ZERO);
         let streak = &self.streaks[&key];
         let goes_before = |other: &Streak| other.began_at < streak.began_at && other.awaits_round(now);
         let is_repaid = |last: &Round| now >= last.opened_at + (last.ends_at - last.opened_at) * ROUND_SHARE;
@@ -103,12 +138,22 @@ impl Rounds {
         {
             let (turn, (opened_at, closes_at)) = (streak.failures.turn(), streak.next_attempt());
             self.last = Some(Round { signature, turn, opened_at, closes_at, ends_at: closes_at });
-            self.streaks.remove(&key);
+            // A round may miss a retry whose pauses vary more than its length. That streak awaits another, behind the rest.
+            if let Some(streak) = self.streaks.remove(&key).filter(|streak| streak.jitter > STREAK_PAUSE) {
+                self.streaks.insert(key, Streak { began_at: now, ..streak });
+            }
         }
         if self.streaks.len() > STREAK_LIMIT
             && let Some(oldest) = self.streaks.iter().min_by_key(|(_, streak)| streak.failed_at).map(|(key, _)| *key)
         {
             self.streaks.remove(&oldest);
+        }
+    }
+
+    /// Notes the end of a transaction that has not failed.
+    pub(super) fn succeed(&mut self, signature: u64, first_key: u64, now: Instant) {
+        if let Some(streak) = self.streaks.get_mut(&(signature, first_key)) {
+            (streak.room, streak.succeeded_at) = (streak.room_until(now), Some(now));
         }
     }
 

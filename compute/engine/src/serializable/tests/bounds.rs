@@ -319,7 +319,32 @@ fn a_round_meets_a_retry_after_equal_long_pauses() {
     assert!(gets_turn(|number| Duration::from_millis(1000 + u64::from(number % 2) * 50)));
     assert!(gets_turn(|_| LONGEST_PAUSE));
     assert!(!gets_turn(|_| LONGEST_PAUSE * 2));
-    assert!(!gets_turn(|number| STREAK_PAUSE * (2 + number % 2)));
+}
+
+#[test]
+fn a_round_meets_a_retry_after_random_pauses_unless_it_has_a_chance() {
+    // The attempts until a turn, with pauses within `pauses_ms` and an equal success every `period_ms`.
+    let attempts = |seed, pauses_ms: std::ops::Range<u64>, period_ms: u64| {
+        let (mut rounds, mut random, mut now) = (Rounds::default(), Random(seed), Instant::now());
+        (1..500).find(|_| {
+            let began = now;
+            now += Duration::from_millis(40);
+            rounds.fail(1, 0, began, now);
+            let pause_ms = pauses_ms.start + random.below(pauses_ms.end - pauses_ms.start);
+            for success in 1..=pause_ms / period_ms {
+                rounds.succeed(1, 0, now + Duration::from_millis(success * period_ms));
+            }
+            now += Duration::from_millis(pause_ms);
+            rounds.earned_turn(1, now).is_some()
+        })
+    };
+    for seed in 1..=20 {
+        for period_ms in [20, 42, u64::MAX] {
+            assert!(attempts(seed, 500..1000, period_ms).is_some_and(|count| count <= 50), "{seed}, {period_ms}");
+            assert!(attempts(seed, 0..5000, period_ms).is_some_and(|count| count <= 200), "{seed}, {period_ms}");
+        }
+        assert_eq!(attempts(seed, 600..5000, 200), None, "an ordinary busy key");
+    }
 }
 
 #[test]
