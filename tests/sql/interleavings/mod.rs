@@ -100,11 +100,17 @@ async fn catch_up(program: &Program, primary: &Client) {
 
 /// Runs a script on a new server, which is returned.
 async fn run(name: &str) -> (Program, tempfile::TempDir) {
+    run_with(name, &[]).await
+}
+
+/// [`run`] with more options of the server.
+async fn run_with(name: &str, options: &[&str]) -> (Program, tempfile::TempDir) {
     let path = tools::repository().join(format!("tests/sql/interleavings/{name}.txt"));
     let script = std::fs::read_to_string(path).expect("a readable script");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let replica = ["--replicas", "1", "--read-listen", "127.0.0.1:0"];
-    let program = Program::start_with(directory.path(), if script.contains("\nreplica") { &replica } else { &[] });
+    let replica: &[&str] = if script.contains("\nreplica") { &replica } else { &[] };
+    let program = Program::start_with(directory.path(), &[replica, options].concat());
     let failures = play(&script, Target::Alluvium(&program)).await;
     let failures: String = failures.iter().map(|(line, found)| format!("{line}\n    found {found}\n")).collect();
     assert!(failures.is_empty(), "{name}:\n{failures}");
@@ -140,6 +146,13 @@ pub async fn play(script: &str, target: Target<'_>) -> Vec<(String, String)> {
         }
     }
     failures
+}
+
+#[tokio::test]
+async fn outcomes_are_the_same_when_all_statements_share_a_thread() {
+    for name in ["constraints", "open_cursors", "rechecks", "serializable"] {
+        run_with(name, &["--statement-threads", "1"]).await.0.stop();
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,233 @@
+//! Statements that share threads: lock waits cause none, and nothing that a statement does stops the others of its thread.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::task::JoinHandle;
+use tokio_postgres::{Client, NoTls};
+
+use crate::harness::{Program, state};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+type Running = JoinHandle<Result<(), tokio_postgres::Error>>;
+
+fn start(threads: &str) -> (Program, tempfile::TempDir) {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    (Program::start_with(directory.path(), &["--statement-threads", threads]), directory)
+}
+
+async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| panic!("it hangs: {what}"))
+}
+
+async fn run(client: &Client, text: &str) {
+    within(text, client.batch_execute(text)).await.unwrap_or_else(|error| panic!("{text}: {error:?}"));
+}
+
+async fn number(client: &Client, text: &str) -> i64 {
+    within(text, client.query_one(text, &[])).await.expect("one row").get(0)
+}
+
+fn spawn(client: Client, text: String) -> Running {
+    tokio::spawn(async move { client.batch_execute(&text).await })
+}
+
+async fn outcome(running: Running) -> Result<(), tokio_postgres::Error> {
+    within("a statement", running).await.expect("the client does not panic")
+}
+
+/// Waits until so many sessions fit a condition on `pg_stat_activity`.
+async fn until_sessions(observer: &Client, condition: &str, count: usize) {
+    let query = format!("SELECT count(*) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND {condition}");
+    let wait = async {
+        while number(observer, &query).await != count as i64 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    within(condition, wait).await;
+}
+
+fn threads(program: &Program) -> usize {
+    std::fs::read_dir(format!("/proc/{}/task", program.id())).expect("the server runs").count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lock_waits_after_side_effects_take_no_thread() {
+    const EACH: usize = 40;
+    let (program, _directory) = start("4");
+    let (holder, observer) = (program.connect().await, program.connect().await);
+    let definitions = "
+        CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0);
+        CREATE FUNCTION bump() RETURNS int LANGUAGE sql AS 'UPDATE hot SET n = n + 1 WHERE id = 1 RETURNING n';
+        CREATE FUNCTION many() RETURNS SETOF int ROWS 1e7 LANGUAGE plpgsql AS 'BEGIN RETURN NEXT bump(); END';
+        CREATE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM bump(); RETURN NULL; END';
+        CREATE TABLE audited (n int); CREATE TRIGGER fire AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION fire();
+        CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent SELECT generate_series(0, 99);
+        CREATE TABLE child (id int PRIMARY KEY REFERENCES parent ON DELETE CASCADE); INSERT INTO child TABLE parent;
+        CREATE TABLE deferred (id int);
+        CREATE CONSTRAINT TRIGGER fire AFTER INSERT ON deferred INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fire();
+        CREATE TABLE locked (id int PRIMARY KEY);
+        CREATE TABLE plain (id int PRIMARY KEY, x float8); INSERT INTO plain VALUES (0, 0), (1, 0)";
+    run(&holder, definitions).await;
+    let kinds = [
+        "SELECT bump()",
+        "DO 'BEGIN PERFORM pg_sleep(0.05); PERFORM bump(); END'",
+        "INSERT INTO audited VALUES ($n)",
+        "DELETE FROM parent WHERE id = $n",
+        "BEGIN; DECLARE c CURSOR FOR SELECT * FROM hot ORDER BY id FOR UPDATE; FETCH c; COMMIT",
+        "CREATE TABLE refers_$n (id int REFERENCES locked)",
+        "INSERT INTO deferred VALUES (2)",
+        // A large query by its estimate, which has threads of low priority.
+        "SELECT * FROM many()",
+    ];
+    let mut waiting = Vec::new();
+    for (kind, number) in kinds.iter().flat_map(|kind| (0..EACH).map(move |number| (kind, number))) {
+        waiting.push((program.connect().await, kind.replace("$n", &number.to_string())));
+    }
+    // Point work, which runs on its connection's task once it has a plan.
+    let mut points = Vec::new();
+    for _ in 0..EACH {
+        let client = program.connect().await;
+        let text = "INSERT INTO plain VALUES ($1, random()) ON CONFLICT (id) DO UPDATE SET x = plain.x + 1";
+        let upsert = client.prepare(text).await.expect("it is prepared");
+        for _ in 0..3 {
+            client.execute(&upsert, &[&0]).await.expect("a free row");
+        }
+        points.push((client, upsert));
+    }
+    run(&holder, "BEGIN; LOCK locked; SELECT FROM hot, child, plain FOR UPDATE").await;
+    let before = threads(&program);
+    let mut running: Vec<Running> = waiting.into_iter().map(|(client, text)| spawn(client, text)).collect();
+    for (client, upsert) in points {
+        running.push(tokio::spawn(async move { client.execute(&upsert, &[&1]).await.map(drop) }));
+    }
+    until_sessions(&observer, "wait_event_type = 'Lock'", running.len()).await;
+    let (during, cores) = (threads(&program), std::thread::available_parallelism().map_or(1, usize::from));
+    assert!(during < before + 20 + cores, "{before} threads became {during} for {} waits", running.len());
+    let fibers = program.metric("alluvium_fibers");
+    assert!(fibers > (running.len() - EACH) as f64, "{fibers} fibers: some kind of statement waits without one");
+    let large = "alluvium_fibers{priority=\"low\"}";
+    assert!(program.admin_get("/metrics").contains(&format!("{large} {EACH}\n")));
+
+    run(&holder, "COMMIT").await;
+    for statement in running {
+        outcome(statement).await.expect("it gets its lock");
+    }
+    let effects = [
+        ("SELECT n::int8 FROM hot WHERE id = 1", 5 * EACH),
+        ("SELECT x::int8 FROM plain WHERE id = 1", EACH),
+        ("SELECT 100 - count(*) FROM child", EACH),
+        ("SELECT count(*) FROM deferred", EACH),
+    ];
+    for (query, expected) in effects {
+        assert_eq!(number(&observer, query).await, expected as i64, "{query}");
+    }
+    assert_eq!(program.check(), "");
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waits_end_beside_endless_statements_of_the_same_thread() {
+    let (program, _directory) = start("1");
+    let (holder, observer) = (program.connect().await, program.connect().await);
+    let definitions = "
+        CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
+        CREATE PROCEDURE bump(k int) LANGUAGE plpgsql AS 'BEGIN UPDATE t SET n = n + 1 WHERE id = k; END';
+        CREATE FUNCTION deep(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN deep(n + 1); END'";
+    run(&holder, definitions).await;
+    let endless = [
+        "DO 'BEGIN LOOP END LOOP; END' -- endless",
+        "SELECT pg_sleep(1000) -- endless",
+        "DO $$ BEGIN PERFORM jsonb_path_exists((repeat('[', 300) || '1' || repeat(']', 300))::jsonb,
+            'strict $.**.**.**.**.**.** ? (@ == 2)'); END $$ -- endless",
+    ];
+    let mut others = Vec::new();
+    for text in endless {
+        others.push(spawn(program.connect().await, text.to_owned()));
+    }
+    until_sessions(&observer, "state = 'active' AND query LIKE '%-- endless'", endless.len()).await;
+
+    run(&holder, "BEGIN; CALL bump(1)").await;
+    for (timeout, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+        let waiter = spawn(program.connect().await, format!("SET {timeout} = 200; CALL bump(1)"));
+        assert_eq!(state(outcome(waiter).await), expected);
+    }
+    let client = program.connect().await;
+    let (cancel, waiter) = (client.cancel_token(), spawn(client, "CALL bump(1)".to_owned()));
+    until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
+    cancel.cancel_query(NoTls).await.expect("the request is sent");
+    assert_eq!(state(outcome(waiter).await), "57014");
+
+    // The later wait closes a cycle, and is the only one that searches for it.
+    let text = "SET deadlock_timeout = '1h'; CALL bump(2); CALL bump(1)";
+    let waiter = spawn(program.connect().await, text.to_owned());
+    until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
+    assert_eq!(state(within("a deadlock", holder.batch_execute("CALL bump(2)")).await), "40P01");
+    run(&holder, "ROLLBACK").await;
+    outcome(waiter).await.expect("it gets its lock");
+    assert_eq!(number(&observer, "SELECT sum(n) FROM t").await, 2);
+    assert!(program.metric("alluvium_fiber_preemptions_total") > 0.0);
+
+    let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE '%-- endless'";
+    run(&observer, cancel).await;
+    for statement in others {
+        assert_eq!(state(outcome(statement).await), "57014");
+    }
+    assert_eq!(state(within("a recursion", observer.batch_execute("SELECT deep(0)")).await), "54001");
+
+    // The shutdown ends a wait too.
+    run(&holder, "BEGIN; CALL bump(1)").await;
+    let waiter = spawn(program.connect().await, "BEGIN; CALL bump(1); SELECT pg_sleep(1000)".to_owned());
+    until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
+    program.stop();
+    assert!(outcome(waiter).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn routines_beside_ddl_on_one_thread_lose_nothing() {
+    const CLIENTS: i64 = 12;
+    const ROUNDS: i64 = 20;
+    let (program, _directory) = start("1");
+    let owner = program.connect().await;
+    let definitions = "
+        CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(0, 3), 0;
+        CREATE TABLE entry (id serial PRIMARY KEY, account int REFERENCES account);
+        CREATE PROCEDURE pay(k int, rounds int) LANGUAGE plpgsql AS $$ BEGIN FOR i IN 1 .. rounds LOOP
+            INSERT INTO entry (account) VALUES ((k + i) % 4);
+            UPDATE account SET balance = balance + 1 WHERE id = (k + i) % 4;
+            PERFORM count(*) FROM generate_series(1, 2000);
+            COMMIT;
+        END LOOP; END $$";
+    run(&owner, definitions).await;
+    let mut payers = Vec::new();
+    for client in 0..CLIENTS {
+        payers.push(spawn(program.connect().await, format!("CALL pay({client}, {ROUNDS})")));
+    }
+    for number in 0..5 {
+        run(&owner, &format!("ALTER TABLE entry ADD c{number} int DEFAULT {number}")).await;
+        run(&owner, &format!("CREATE INDEX CONCURRENTLY ON entry (c{number}, account)")).await;
+        run(&owner, "ANALYZE").await;
+    }
+    assert!(join_all(payers.into_iter().map(outcome)).await.iter().all(Result::is_ok));
+    assert_eq!(number(&owner, "SELECT sum(balance) FROM account").await, CLIENTS * ROUNDS);
+    assert_eq!(number(&owner, "SELECT count(DISTINCT id) FROM entry").await, CLIENTS * ROUNDS);
+    assert_eq!(program.check(), "");
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_may_be_a_client_of_its_own_server() {
+    let (program, _directory) = start("1");
+    let client = program.connect().await;
+    run(&client, "CREATE DATABASE copy").await;
+    run(&client, "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t").await;
+    let subscriber = crate::harness::connect(program.config().dbname("copy")).await;
+    run(&subscriber, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    let port = program.address.port();
+    let source = format!("host=127.0.0.1 port={port} user=postgres dbname=postgres");
+    run(&subscriber, &format!("CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p")).await;
+    run(&subscriber, "DROP SUBSCRIPTION s").await;
+    assert_eq!(number(&client, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 's'").await, 0);
+    program.stop();
+}
