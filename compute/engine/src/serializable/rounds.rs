@@ -6,6 +6,7 @@
 //! Fair rivals for a row make streaks too, so rounds get only a small share of the time, and the oldest streak goes first.
 //! Every busy workload has failures after irregular long pauses, and would stall in rounds. Such a pause therefore ends the streak if
 //! it has shown that a retry has a chance: an equal transaction has succeeded, and there was room for another between the successes.
+//! The chance may be an illusion, since other transactions can cause the failures. So only so many pauses in a row count as one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub(super) const STREAK_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_TOLERANCE: Duration = SHORTEST_TURN;
 /// A retry has a chance if it could have begun and succeeded in one part in so many of a pause.
 const CHANCE_SHARE: u32 = 10;
+/// The streaks in a row that a chance ends. The next one continues until it has its round.
+pub(super) const MISSED_CHANCES: u32 = 30;
 /// The streaks that are remembered. Beyond it, the one that has been idle longest is forgotten.
 pub(super) const STREAK_LIMIT: usize = 256;
 /// Rounds, with their turns, take one part in so many of the time.
@@ -42,6 +45,8 @@ struct Streak {
     succeeded_at: Option<Instant>,
     /// The time from `failed_at` to `succeeded_at` in which an attempt could have begun, and ended before the next success.
     room: Duration,
+    /// The streaks with this key that a chance has ended since the last round.
+    missed_chances: u32,
 }
 
 impl Streak {
@@ -56,6 +61,7 @@ impl Streak {
             last_duration: Duration::ZERO,
             succeeded_at: None,
             room: Duration::ZERO,
+            missed_chances: 0,
         }
     }
 
@@ -76,7 +82,8 @@ impl Streak {
             self.jitter = self.jitter.max(difference);
         }
         let had_chance = self.succeeded_at.is_some() && self.room_until(self.failed_at + pause) * CHANCE_SHARE >= pause;
-        pause <= LONGEST_PAUSE && (difference <= PAUSE_TOLERANCE || !had_chance)
+        pause <= LONGEST_PAUSE
+            && (difference <= PAUSE_TOLERANCE || !had_chance || self.missed_chances >= MISSED_CHANCES)
     }
 
     /// The times between which the next attempt is expected to begin. They are at most twice [`STREAK_PAUSE`] apart.
@@ -124,7 +131,8 @@ impl Rounds {
         // Attempts of one transaction do not overlap.
         let Some(pause) = began.checked_duration_since(streak.failed_at) else { return };
         if !streak.outlasts(pause) {
-            *streak = Streak::new(began);
+            let missed_chances = if pause <= LONGEST_PAUSE { streak.missed_chances + 1 } else { 0 };
+            *streak = Streak { missed_chances, ..Streak::new(began) };
         }
         streak.failures.note(now - began);
         (streak.failed_at, streak.last_pause, streak.last_duration) = (now, pause, now - began);
@@ -140,7 +148,7 @@ impl Rounds {
             self.last = Some(Round { signature, turn, opened_at, closes_at, ends_at: closes_at });
             // A round may miss a retry whose pauses vary more than its length. That streak awaits another, behind the rest.
             if let Some(streak) = self.streaks.remove(&key).filter(|streak| streak.jitter > STREAK_PAUSE) {
-                self.streaks.insert(key, Streak { began_at: now, ..streak });
+                self.streaks.insert(key, Streak { began_at: now, missed_chances: 0, ..streak });
             }
         }
         if self.streaks.len() > STREAK_LIMIT

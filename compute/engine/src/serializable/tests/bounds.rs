@@ -21,7 +21,9 @@ use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RA
 use crate::serializable::key_map::KeyMap;
 use crate::serializable::publisher::STALLED_UPDATES;
 use crate::serializable::retries::{ALLOWANCE, LONGEST_PAUSE, Retries, SERIES_LIMIT};
-use crate::serializable::rounds::{FAILURES_BEFORE_ROUND, ROUND_SHARE, Rounds, STREAK_LIMIT, STREAK_PAUSE};
+use crate::serializable::rounds::{
+    FAILURES_BEFORE_ROUND, MISSED_CHANCES, ROUND_SHARE, Rounds, STREAK_LIMIT, STREAK_PAUSE,
+};
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
 use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 
@@ -322,7 +324,7 @@ fn a_round_meets_a_retry_after_equal_long_pauses() {
 }
 
 #[test]
-fn a_round_meets_a_retry_after_random_pauses_unless_it_has_a_chance() {
+fn a_round_meets_a_retry_after_random_pauses_and_later_if_it_has_a_chance() {
     // The attempts until a turn, with pauses within `pauses_ms` and an equal success every `period_ms`.
     let attempts = |seed, pauses_ms: std::ops::Range<u64>, period_ms: u64| {
         let (mut rounds, mut random, mut now) = (Rounds::default(), Random(seed), Instant::now());
@@ -343,7 +345,8 @@ fn a_round_meets_a_retry_after_random_pauses_unless_it_has_a_chance() {
             assert!(attempts(seed, 500..1000, period_ms).is_some_and(|count| count <= 50), "{seed}, {period_ms}");
             assert!(attempts(seed, 0..5000, period_ms).is_some_and(|count| count <= 200), "{seed}, {period_ms}");
         }
-        assert_eq!(attempts(seed, 600..5000, 200), None, "an ordinary busy key");
+        assert!(attempts(seed, 600..5000, 200).is_none_or(|count| count > MISSED_CHANCES), "an ordinary busy key");
+        assert!(attempts(seed, 500..1000, 200).is_some(), "the failures have another cause: {seed}");
     }
 }
 
