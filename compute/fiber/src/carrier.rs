@@ -1,6 +1,7 @@
 //! A carrier: one thread and its fibers.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
@@ -9,7 +10,6 @@ use std::time::{Duration, Instant};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::fiber::{self, Fiber, Until};
 use alluvium_base::interrupt::{Interrupt, Wait};
-use alluvium_base::stack::STACK_BYTES;
 use corosensei::stack::{DefaultStack, Stack};
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use parking_lot::{Condvar, Mutex};
@@ -21,6 +21,16 @@ use crate::ticker::Ticker;
 
 /// The stacks that a carrier keeps for its next fibers.
 const SPARE_STACKS: usize = 4;
+
+/// A carrier is *stalled* once its running fiber has kept a new one from starting for this long, in a step without a poll.
+pub(crate) const STALL: Duration = Duration::from_millis(250);
+
+/// The outcome of [`Carrier::withdraw_if_stalled`].
+pub(crate) enum Withdrawal {
+    HasStarted,
+    IsQueued,
+    Done(Job),
+}
 
 /// The work of one fiber.
 pub(crate) struct Job {
@@ -35,6 +45,7 @@ pub(crate) struct Carrier {
     /// The timers and the spawned tasks of the fibers.
     runtime: Handle,
     pub ticker: Arc<Ticker>,
+    stack_bytes: usize,
     origin: Instant,
     /// Never held while a fiber runs.
     state: Mutex<State>,
@@ -43,6 +54,7 @@ pub(crate) struct Carrier {
     fibers: AtomicUsize,
     active: AtomicUsize,
     is_preempted: AtomicBool,
+    is_stalled: AtomicBool,
 }
 
 #[derive(Default)]
@@ -51,6 +63,7 @@ struct State {
     interrupts: HashMap<FiberId, Arc<Interrupt>>,
     unstarted: HashMap<FiberId, Job>,
     is_ticking: bool,
+    resumed_at: Duration,
 }
 
 /// A fiber that has started. If it is dropped, the fields' order unwinds the stack before the caller hears of it.
@@ -61,16 +74,18 @@ struct Started {
 
 impl Carrier {
     #[expect(clippy::disallowed_methods, reason = "time slices are in real time")]
-    pub fn new(runtime: Handle, ticker: Arc<Ticker>) -> Arc<Self> {
+    pub fn new(runtime: Handle, ticker: Arc<Ticker>, stack_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             runtime,
             ticker,
+            stack_bytes,
             origin: Instant::now(),
             state: Mutex::default(),
             has_work: Condvar::new(),
             fibers: AtomicUsize::new(0),
             active: AtomicUsize::new(0),
             is_preempted: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
         })
     }
 
@@ -79,13 +94,34 @@ impl Carrier {
         (self.active.load(Ordering::Relaxed), self.fibers.load(Ordering::Relaxed))
     }
 
+    /// Whether it has been found stalled, and its running fiber has not given way since.
+    pub fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
     /// Queues a new fiber, whose work polls `interrupt`.
-    pub fn add(self: &Arc<Self>, job: Job, interrupt: Arc<Interrupt>) {
+    pub fn add(self: &Arc<Self>, job: Job, interrupt: Arc<Interrupt>) -> FiberId {
         self.change(|state, now| {
             let id = state.queue.add(now);
             state.interrupts.insert(id, interrupt);
             state.unstarted.insert(id, job);
-        });
+            id
+        })
+    }
+
+    /// Gives back a job that was added at least [`STALL`] ago, if the carrier has run one fiber for all that time.
+    pub fn withdraw_if_stalled(self: &Arc<Self>, id: FiberId) -> Withdrawal {
+        self.change(|state, now| {
+            let is_stalled = state.queue.running().is_some() && now - state.resumed_at >= STALL;
+            let Entry::Occupied(job) = state.unstarted.entry(id) else { return Withdrawal::HasStarted };
+            if !is_stalled {
+                return Withdrawal::IsQueued;
+            }
+            self.is_stalled.store(true, Ordering::Relaxed);
+            state.queue.remove(id);
+            state.interrupts.remove(&id);
+            Withdrawal::Done(job.remove())
+        })
     }
 
     /// Ends the waits whose time is over, and preempts the running fiber if that is due.
@@ -100,7 +136,7 @@ impl Carrier {
         loop {
             let Some((id, job)) = self.next(idle_limit) else { if retire() { return } else { continue } };
             if let Some(Job { work, done }) = job {
-                match stacks.pop().map_or_else(new_stack, Ok) {
+                match stacks.pop().map_or_else(|| new_stack(self.stack_bytes), Ok) {
                     Ok(stack) => _ = started.insert(id, Started { coroutine: self.coroutine(id, stack, work), done }),
                     Err(error) => {
                         drop(work);
@@ -129,6 +165,7 @@ impl Carrier {
             let now = self.origin.elapsed();
             if let Some(id) = state.queue.start_next(now) {
                 self.is_preempted.store(false, Ordering::Relaxed);
+                state.resumed_at = now;
                 let job = state.unstarted.remove(&id);
                 self.publish(state);
                 return Some((id, job));
@@ -146,7 +183,8 @@ impl Carrier {
         stack: DefaultStack,
         work: Box<dyn FnOnce() + Send>,
     ) -> Coroutine<(), Until, (), DefaultStack> {
-        let (address, stack_end) = (Arc::new(Address { carrier: self.clone(), id }), stack.base().get() - STACK_BYTES);
+        let (address, stack_end) =
+            (Arc::new(Address { carrier: self.clone(), id }), stack.base().get() - self.stack_bytes);
         Coroutine::with_stack(stack, move |yielder, ()| fiber::run(&Running { yielder, address }, stack_end, work))
     }
 
@@ -170,10 +208,10 @@ impl Carrier {
     }
 
     /// Changes the queue from any thread. Then wakes the carrier, or preempts its running fiber if that is due.
-    fn change(self: &Arc<Self>, change: impl FnOnce(&mut State, Duration)) {
+    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State, Duration) -> T) -> T {
         let mut state = self.state.lock();
         let now = self.origin.elapsed();
-        change(&mut state, now);
+        let outcome = change(&mut state, now);
         let running = state.queue.running();
         if let Some(running) = running.filter(|_| state.queue.must_preempt(now)) {
             self.is_preempted.store(true, Ordering::Relaxed);
@@ -183,13 +221,17 @@ impl Carrier {
         if running.is_none() {
             self.has_work.notify_one();
         }
+        outcome
     }
 
     /// Publishes the load, and sets the timer if the running fiber could keep another from its turn.
     fn publish(self: &Arc<Self>, mut state: parking_lot::MutexGuard<'_, State>) {
         self.fibers.store(state.queue.len(), Ordering::Relaxed);
         self.active.store(state.queue.active(), Ordering::Relaxed);
-        if state.queue.running().is_none() || state.queue.len() < 2 || std::mem::replace(&mut state.is_ticking, true) {
+        if state.queue.running().is_none() {
+            return self.is_stalled.store(false, Ordering::Relaxed);
+        }
+        if state.queue.len() < 2 || std::mem::replace(&mut state.is_ticking, true) {
             return;
         }
         drop(state);
@@ -198,8 +240,8 @@ impl Carrier {
 }
 
 /// 53200 if the system has no room for it.
-fn new_stack() -> Result<DefaultStack> {
-    let stack = DefaultStack::new(STACK_BYTES).map_err(|error| {
+fn new_stack(bytes: usize) -> Result<DefaultStack> {
+    let stack = DefaultStack::new(bytes).map_err(|error| {
         SqlError::new(SqlState::OUT_OF_MEMORY, format!("could not allocate a stack for the statement: {error}"))
     })?;
     // A transparent huge page would make the smallest stack 2 MiB.

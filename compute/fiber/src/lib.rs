@@ -17,6 +17,7 @@
 //!   preempted at the next poll of its interrupt (`compute/fiber/src/run_queue.rs`).
 //! - Statements that compute or read get a carrier each, up to the limit. Those that wait for locks cause no more carriers than
 //!   there are cores (`compute/fiber/src/pool.rs`).
+//! - A long step without a poll delays only fibers that have started. New ones move on, and its carrier no longer counts for the limit.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

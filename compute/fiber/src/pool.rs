@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 
-use crate::carrier::{Carrier, Job};
+use crate::carrier::{Carrier, Job, STALL, Withdrawal};
+use crate::run_queue::FiberId;
 use crate::ticker::Ticker;
 
 /// The priority that the operating system gives to the carriers.
@@ -27,11 +28,13 @@ pub enum Priority {
 /// The size and the priority of a [`Pool`].
 #[derive(Clone, Copy, Debug)]
 pub struct PoolConfig {
-    /// The most carriers; at least 1.
+    /// The most carriers, not counting those that are stalled; at least 1.
     pub max_threads: usize,
     /// The carriers over which lock waits are spread, so that their statements can use all cores afterwards.
     pub cores: usize,
     pub priority: Priority,
+    /// The address space of a fiber's stack. Memory is used only as far as the work reaches.
+    pub stack_bytes: usize,
     /// The time after which a carrier without fibers ends.
     pub idle_limit: Duration,
 }
@@ -82,8 +85,10 @@ impl Pool {
     /// Once polled, the future must be completed or dropped before anything that `work` borrows. Awaiting it in place ensures that,
     /// unless the caller's own future is leaked while its borrows end.
     pub async unsafe fn run<T: Send>(&self, interrupt: &Arc<Interrupt>, work: impl FnOnce() -> T + Send) -> Result<T> {
-        let mut outcome = None;
-        let work: Box<dyn FnOnce() + Send + '_> = Box::new(|| outcome = Some(catch_unwind(AssertUnwindSafe(work))));
+        // Work that never starts is dropped here. It may own a deep syntax tree, and a carrier's own stack is small.
+        let (mut unstarted, mut outcome) = (Some(work), None);
+        let work: Box<dyn FnOnce() + Send + '_> =
+            Box::new(|| outcome = unstarted.take().map(|work| catch_unwind(AssertUnwindSafe(work))));
         // SAFETY: only the lifetime changes. `Joining` lets this future neither complete nor be dropped before the box is gone.
         let work = unsafe { std::mem::transmute::<Box<dyn FnOnce() + Send + '_>, Box<dyn FnOnce() + Send>>(work) };
         self.run_erased(interrupt, work).await?;
@@ -94,27 +99,40 @@ impl Pool {
         let (done, ended) = oneshot::channel();
         self.fibers_gauge.increment(1);
         let mut joining = Joining { ended, interrupt, fibers_gauge: &self.fibers_gauge };
-        let submitted = self.submit(Job { work, done }, interrupt);
-        let ended = (&mut joining.ended).await;
+        let mut submitted = self.submit(Job { work, done }, interrupt);
+        let ended = loop {
+            let Ok(Some((carrier, id))) = &submitted else { break (&mut joining.ended).await };
+            if let Ok(ended) = tokio::time::timeout(STALL, &mut joining.ended).await {
+                break ended;
+            }
+            match carrier.withdraw_if_stalled(*id) {
+                Withdrawal::HasStarted => submitted = Ok(None),
+                Withdrawal::IsQueued => {}
+                Withdrawal::Done(job) => submitted = self.submit(job, interrupt),
+            }
+        };
         submitted.and(ended.unwrap_or_else(|_| Err(SqlError::internal("the thread of the statement has failed"))))
     }
 
-    fn submit(&self, job: Job, interrupt: &Arc<Interrupt>) -> Result<()> {
+    /// Queues a job, and returns its place if other fibers may keep it from starting.
+    fn submit(&self, job: Job, interrupt: &Arc<Interrupt>) -> Result<Option<(Arc<Carrier>, FiberId)>> {
         let mut carriers = self.carriers.lock();
-        let free = carriers.iter().find(|carrier| carrier.load() == (0, 0));
-        let least_loaded = free.or_else(|| carriers.iter().min_by_key(|carrier| carrier.load())).cloned();
-        let suffices = |carrier: &Carrier| match carrier.load() {
-            (0, 0) => true,
-            (0, _) => carriers.len() >= self.config.cores.min(self.config.max_threads),
-            _ => carriers.len() >= self.config.max_threads,
+        if let Some(free) = carriers.iter().find(|carrier| carrier.load() == (0, 0)) {
+            free.add(job, interrupt.clone());
+            return Ok(None);
+        }
+        let least_loaded = carriers.iter().min_by_key(|carrier| (carrier.is_stalled(), carrier.load())).cloned();
+        let enough = match least_loaded.as_ref().map(|carrier| carrier.load()) {
+            Some((0, _)) => self.config.cores.min(self.config.max_threads),
+            _ => self.config.max_threads,
         };
         let carrier = match least_loaded {
-            Some(carrier) if suffices(&carrier) => carrier,
+            Some(carrier) if carriers.iter().filter(|carrier| !carrier.is_stalled()).count() >= enough => carrier,
             // At the system's limit on threads, the existing ones are shared.
             existing => self.start_carrier(&mut carriers).or_else(|error| existing.ok_or(error))?,
         };
-        carrier.add(job, interrupt.clone());
-        Ok(())
+        let id = carrier.add(job, interrupt.clone());
+        Ok(Some((carrier, id)))
     }
 
     fn start_carrier(&self, carriers: &mut Vec<Arc<Carrier>>) -> Result<Arc<Carrier>> {
@@ -126,7 +144,7 @@ impl Pool {
             Some(other) => other.ticker.clone(),
             None => Arc::new(Ticker::start().map_err(no_thread)?),
         };
-        let carrier = Carrier::new(self.runtime.clone(), ticker);
+        let carrier = Carrier::new(self.runtime.clone(), ticker, self.config.stack_bytes);
         let (own, all, gauge, config) =
             (carrier.clone(), self.carriers.clone(), self.threads_gauge.clone(), self.config);
         let retire = move |own: &Arc<Carrier>| {

@@ -77,6 +77,12 @@ impl RunQueue {
         self.last_id
     }
 
+    /// Removes a fiber that is ready.
+    pub fn remove(&mut self, id: FiberId) {
+        self.ready.retain(|(.., other)| *other != id);
+        self.fibers.remove(&id);
+    }
+
     /// Ends a fiber's present or next [`Until::Woken`]. The fiber may have ended.
     pub fn wake(&mut self, id: FiberId, now: Duration) {
         self.advance(now);

@@ -72,8 +72,13 @@ fn a_stream_of_short_fibers_does_not_starve_a_long_one() {
     assert!((ms(400)..ms(600)).contains(&own), "{own:?}");
 }
 
+fn config(max_threads: usize, cores: usize) -> PoolConfig {
+    let (priority, stack_bytes) = (Priority::Normal, stack::STACK_BYTES);
+    PoolConfig { max_threads, cores, priority, stack_bytes, idle_limit: ms(60_000) }
+}
+
 fn pool(max_threads: usize, cores: usize) -> Arc<Pool> {
-    Arc::new(Pool::new(PoolConfig { max_threads, cores, priority: Priority::Normal, idle_limit: ms(60_000) }))
+    Arc::new(Pool::new(config(max_threads, cores)))
 }
 
 /// Starts supervised work.
@@ -167,6 +172,41 @@ async fn a_fiber_that_computes_gives_way_to_arrivals_timers_and_wake_ups() {
     result(waiter).await;
     is_over.store(true, Ordering::Relaxed);
     result(long).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_fibers_leave_a_stalled_carrier_for_one_beyond_the_limit() {
+    let (pool, steps) = (pool(1, 1), Arc::new(AtomicUsize::new(0)));
+    let own = steps.clone();
+    let stalling = start(&pool, move |_| {
+        own.store(1, Ordering::Relaxed);
+        while own.load(Ordering::Relaxed) == 1 {
+            std::thread::sleep(ms(1));
+        }
+    });
+    until(|| steps.load(Ordering::Relaxed) == 1).await;
+    for fiber in (0..20).map(|_| start(&pool, |_| fiber::sleep(ms(20)))).collect::<Vec<_>>() {
+        result(fiber).await;
+    }
+    assert_eq!(pool.threads(), 2);
+    steps.store(2, Ordering::Relaxed);
+    result(stalling).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_cannot_start_is_dropped_by_its_caller() {
+    struct Witness(Arc<Mutex<Option<String>>>);
+    impl Drop for Witness {
+        fn drop(&mut self) {
+            *self.0.lock() = std::thread::current().name().map(str::to_owned);
+        }
+    }
+    let config = PoolConfig { stack_bytes: 1 << 62, ..config(1, 1) };
+    let (pool, dropped_on) = (Arc::new(Pool::new(config)), Arc::new(Mutex::new(None)));
+    let witness = Witness(dropped_on.clone());
+    let outcome = start(&pool, move |_| drop(witness)).await.expect("no panic");
+    assert!(outcome.is_err_and(|error| error.state() == SqlState::OUT_OF_MEMORY));
+    assert!(dropped_on.lock().as_ref().is_some_and(|thread| thread != "statements"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,7 +321,7 @@ async fn an_aborted_task_ends_only_after_its_fiber() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_carrier_without_fibers_ends() {
-    let pool = Arc::new(Pool::new(PoolConfig { max_threads: 1, cores: 1, priority: Priority::Low, idle_limit: ms(5) }));
+    let pool = Arc::new(Pool::new(PoolConfig { priority: Priority::Low, idle_limit: ms(5), ..config(1, 1) }));
     let gate = Arc::new(Gate::default());
     let own = gate.clone();
     let waiter = start(&pool, move |interrupt| own.pass(interrupt, Wait::Lock));

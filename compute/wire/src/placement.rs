@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_base::stack::STACK_BYTES;
 use alluvium_fiber::{Pool, PoolConfig, Priority};
 use crossbeam_utils::CachePadded;
 
@@ -47,8 +48,9 @@ impl Placement {
     /// At most a quarter of `statement_threads`, and one for each core, run statements in place.
     pub fn new(statement_threads: usize) -> Self {
         let (cores, max_in_place) = (cores(), cores().min(statement_threads / 4));
-        let pool =
-            |max_threads, priority| Pool::new(PoolConfig { max_threads, cores, priority, idle_limit: IDLE_LIMIT });
+        let pool = |max_threads, priority| {
+            Pool::new(PoolConfig { max_threads, cores, priority, stack_bytes: STACK_BYTES, idle_limit: IDLE_LIMIT })
+        };
         Self {
             normal: pool(statement_threads - max_in_place, Priority::Normal),
             bulk: pool(statement_threads, Priority::Low),
