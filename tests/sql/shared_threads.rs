@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::task::JoinHandle;
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::{Client, NoTls, Statement};
 
 use crate::harness::{Program, state};
 
@@ -128,6 +128,38 @@ async fn lock_waits_after_side_effects_take_no_thread() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn point_queries_that_wait_for_a_safe_snapshot_take_no_thread() {
+    const SESSIONS: usize = 60;
+    let (program, _directory) = start("4");
+    let (writer, observer) = (program.connect().await, program.connect().await);
+    run(&writer, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)").await;
+    let (query, mut readers) = ("SELECT n FROM t WHERE id = 1", Vec::new());
+    for _ in 0..SESSIONS {
+        let reader = program.connect().await;
+        let prepared = reader.prepare(query).await.expect("it is prepared");
+        reader.execute(&prepared, &[]).await.expect("a row");
+        run(&reader, query).await;
+        run(&reader, "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE").await;
+        readers.push((reader, prepared));
+    }
+    run(&writer, "BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE t").await;
+    run(&observer, "BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE t SET n = 1; COMMIT").await;
+    let before = threads(&program);
+    let read = |(number, (reader, prepared)): (usize, (Client, Statement))| match number % 3 {
+        0 => spawn(reader, query.to_owned()),
+        1 => tokio::spawn(async move { reader.execute(&prepared, &[]).await.map(drop) }),
+        _ => tokio::spawn(async move { reader.execute(query, &[]).await.map(drop) }),
+    };
+    let running: Vec<Running> = readers.into_iter().enumerate().map(read).collect();
+    until_sessions(&observer, "wait_event_type = 'Lock'", SESSIONS).await;
+    let (fibers, during) = (program.metric("alluvium_fibers"), threads(&program));
+    assert!(fibers > (SESSIONS * 2 / 3) as f64, "{fibers} fibers, and {before} threads became {during}");
+    run(&writer, "COMMIT").await;
+    assert!(join_all(running.into_iter().map(outcome)).await.iter().all(Result::is_ok));
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waits_end_beside_endless_statements_of_the_same_thread() {
     let (program, _directory) = start("1");
     let (holder, observer) = (program.connect().await, program.connect().await);
@@ -182,6 +214,35 @@ async fn waits_end_beside_endless_statements_of_the_same_thread() {
     until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
     program.stop();
     assert!(outcome(waiter).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_that_fails_on_the_fiber_of_its_statement_is_reported() {
+    let (program, _directory) = start("1");
+    let (rival, observer) = (program.connect().await, program.connect().await);
+    let definitions = "
+        CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
+        CREATE PROCEDURE skew() LANGUAGE plpgsql AS 'BEGIN
+            PERFORM FROM t WHERE id = 2; UPDATE t SET n = n + 1 WHERE id = 1; PERFORM pg_advisory_xact_lock(1); END'";
+    run(&rival, definitions).await;
+    for is_extended in [false, true] {
+        let client = program.connect().await;
+        run(&client, "SET default_transaction_isolation = serializable").await;
+        run(&rival, "SELECT pg_advisory_lock(1)").await;
+        let calls = tokio::spawn(async move {
+            let call = async || match is_extended {
+                true => client.execute("CALL skew()", &[]).await.map(drop),
+                false => client.batch_execute("CALL skew()").await,
+            };
+            (state(call().await), call().await.is_ok())
+        });
+        until_sessions(&observer, "wait_event_type = 'Lock'", 1).await;
+        run(&rival, "BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE t; UPDATE t SET n = n + 1 WHERE id = 2; COMMIT").await;
+        run(&rival, "SELECT pg_advisory_unlock(1)").await;
+        assert_eq!(within("the calls", calls).await.expect("no panic"), ("40001".to_owned(), true));
+    }
+    assert_eq!(number(&observer, "SELECT sum(n) FROM t").await, 4);
+    program.stop();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,11 +2,17 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
-use alluvium_session::SchedulingClass;
+use alluvium_session::{Fetched, SchedulingClass, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::client_gone;
+
+/// Whether the last statement of a group has ended with locks that its commit releases. Work that may be on a fiber then commits
+/// at once, so that the next holder of a hot row does not wait for a change of threads.
+pub(super) fn is_due(session: &Session, fetched: &Result<Option<Fetched>>) -> bool {
+    matches!(fetched, Ok(Some(Fetched::Complete(_)))) && session.has_implicit_transaction() && session.commit_may_lock()
+}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Commits an implicit transaction and awaits it.

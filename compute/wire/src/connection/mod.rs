@@ -11,6 +11,7 @@
 
 mod commit;
 mod copy;
+mod execute;
 mod flush;
 mod function_call;
 mod notices;
@@ -77,6 +78,8 @@ pub struct Connection<S> {
     output: Vec<u8>,
     /// Whether `output` holds a ReadyForQuery.
     has_answer: bool,
+    /// Whether the present message is followed by a Sync that has arrived.
+    is_sync_next: bool,
     session: Session,
     mode: Mode,
     /// Statements of the current Query message that have not run yet.
@@ -118,6 +121,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             input,
             output,
             has_answer: false,
+            is_sync_next: false,
             is_replication: session.is_replication(),
             sender: None,
             session,
@@ -180,7 +184,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         // The frame is taken out of the buffer for as long as its message borrows from it.
         let mut frame = std::mem::take(&mut self.input);
-        let body = &frame[5..5 + body_bytes];
+        let (body, later) = frame[5..].split_at(body_bytes);
+        self.is_sync_next = later.starts_with(b"S\0\0\0\x04");
         let result = match frontend::in_utf8(message_type, body, self.encoding) {
             Ok(converted) => match frontend::decode(message_type, converted.as_deref().unwrap_or(body)) {
                 Ok(message) => self.handle(message).await,
@@ -372,8 +377,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
                 let query = &*self.session.conforming(query);
-                let session = &mut self.session;
-                if !self.hooks.run_point(|| session.prepare_known(statement, query, &parameter_types))? {
+                let (in_place, session) = (self.may_look_up_in_place(), &mut self.session);
+                if !(in_place && self.hooks.run_point(|| session.prepare_known(statement, query, &parameter_types))?) {
                     let prepare = || session.prepare(statement, query, &parameter_types);
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
@@ -409,58 +414,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.session.close_portal(name);
                 backend::close_complete(&mut self.output);
             }
-            Frontend::Execute { portal, max_rows } => {
-                self.begin_portal_activity(portal);
-                self.session.begin_request(Request::Execute(portal));
-                let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
-                let timer = self.statement_timer();
-                if self.is_output_full() {
-                    self.flush_rows().await?;
-                }
-                loop {
-                    let class = self.session.scheduling_class(portal);
-                    let (place, mut before) = (self.hooks.place(class, || self.session.may_lock_late(portal)), 0);
-                    let fetch = self.run_with_notices(place, |session, output| {
-                        before = output.len();
-                        match class {
-                            SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
-                            _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
-                        }
-                    });
-                    let (fetched, earlier) = fetch.await;
-                    let Ok(Some(fetched)) = fetched else {
-                        self.prepare_restart(fetched.err(), earlier + before).await?;
-                        continue;
-                    };
-                    match fetched {
-                        Fetched::Paused => self.flush_rows().await?,
-                        Fetched::Suspended => {
-                            backend::portal_suspended(&mut self.output);
-                            break;
-                        }
-                        Fetched::Empty => {
-                            backend::empty_query(&mut self.output);
-                            break;
-                        }
-                        Fetched::Complete(tag) => {
-                            self.await_commit().await?;
-                            self.complete(&tag);
-                            break;
-                        }
-                        Fetched::CopyIn { columns, binary } => {
-                            backend::copy_response(&mut self.output, b'G', columns, binary);
-                            self.mode = Mode::CopyIn { simple: false, _timer: timer };
-                            break;
-                        }
-                        Fetched::CopyOut { columns, binary } => {
-                            backend::copy_response(&mut self.output, b'H', columns, binary);
-                            let tag = self.copy_out().await?;
-                            self.complete(&tag);
-                            break;
-                        }
-                    }
-                }
-            }
+            Frontend::Execute { portal, max_rows } => self.execute(portal, max_rows).await?,
             _ => unreachable!("only messages of the extended protocol come here"),
         }
         Ok(())
@@ -553,6 +507,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             let class = if is_started { self.session.simple_scheduling_class() } else { SchedulingClass::Normal };
             let (statement, encoding, mut before) = (statement.take(), self.encoding, 0);
             let place = self.hooks.place(class, || self.session.simple_may_lock_late());
+            let is_last = self.script.is_empty() && place == SchedulingClass::Normal;
             let fetch = self.run_with_notices(place, |session, output| {
                 before = output.len();
                 if !is_started {
@@ -565,10 +520,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     }
                     (is_started, before) = (true, output.len());
                 }
-                match class {
+                let fetched = match class {
                     SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
                     _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
+                };
+                if is_last && commit::is_due(session, &fetched) {
+                    session.close_simple();
+                    session.end_statement_group()?;
                 }
+                fetched
             });
             let (fetched, earlier) = fetch.await;
             let Ok(Some(fetched)) = fetched else {

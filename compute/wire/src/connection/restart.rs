@@ -17,8 +17,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         Ok(())
     }
 
+    /// Whether the plan cache may be searched as point work. A hit begins the transaction, which can wait for a safe snapshot.
+    #[inline]
+    pub(super) fn may_look_up_in_place(&self) -> bool {
+        self.hooks.place(SchedulingClass::Point, || self.session.may_await_snapshot()) == SchedulingClass::Point
+    }
+
     /// Starts the statement of a Query message if the plan cache has it, once its tables are locked.
     pub(super) async fn run_repeated(&mut self, text: &str) -> Result<Option<Columns>> {
+        if !self.may_look_up_in_place() {
+            return Ok(None);
+        }
         let mut started = self.hooks.run_point(|| self.session.run_repeated(text));
         while let Err(error) = started {
             self.hooks.await_lock(error).await?;

@@ -222,6 +222,9 @@ impl Session {
         let (values, earlier_eval): (Arc<[Datum]>, _) = if parameters.is_empty() {
             (Arc::from([]), None)
         } else {
+            if prepared.has_custom_parameters() {
+                self.transaction()?;
+            }
             let settings_changes = self.context.settings.lock().changes();
             let eval = self.context.eval_context();
             let decode = |(position, value): (usize, &Option<&[u8]>)| {

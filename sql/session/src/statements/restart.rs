@@ -64,6 +64,7 @@ impl Session {
         let Some(portal) = self.portals.get(portal) else { return false };
         match portal.prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
             _ if self.restart.suspensions > 0 => true,
+            Some(ast) if is_plannable(ast) && self.may_await_snapshot() => true,
             Some(ast) if is_plannable(ast) => {
                 let generic = || portal.prepared.generic_plan(&self.context, &self.context.catalog_at_hand()?);
                 let plan = portal.plan.clone().or_else(generic);
@@ -78,9 +79,9 @@ impl Session {
         self.context.may_have_written()
     }
 
-    /// Whether binding a statement might request a lock: the constraints of a domain can call routines.
+    /// Whether binding a statement might request a lock.
     pub fn bind_may_lock(&self, statement: &str) -> bool {
-        self.named_statement(statement).is_ok_and(|named| named.prepared.parameters.iter().any(|own| own.has_domain()))
+        self.named_statement(statement).is_ok_and(|named| named.prepared.has_custom_parameters())
     }
 
     /// Runs work that is repeated if a lock wait suspends it.

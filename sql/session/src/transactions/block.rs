@@ -123,6 +123,15 @@ impl Session {
         Ok(&open.runner)
     }
 
+    /// Whether a statement might wait for a turn or a safe snapshot. Those waits precede the first attempt, and are never suspended.
+    pub fn may_await_snapshot(&self) -> bool {
+        match &self.block {
+            Block::Implicit(open) | Block::Explicit(open) => open.is_serializable,
+            Block::Idle => self.context.settings.lock().typed().default_isolation == IsolationLevel::Serializable,
+            Block::Failed(_) => false,
+        }
+    }
+
     /// Whether a statement runs in a transaction block, explicit or implicit.
     pub(crate) fn is_in_block(&self, parsed: &ParsedStatement) -> bool {
         parsed.in_implicit_block || self.block.status() != TransactionStatus::Idle

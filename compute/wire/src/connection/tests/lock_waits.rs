@@ -158,3 +158,16 @@ async fn later_locks_and_nested_statements_wait_in_place() {
         waiter.check(statement, "55P03").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
+    let (_server, mut client, _temporary) = start().await;
+    let definitions = "
+        CREATE FUNCTION is_small(n int) RETURNS bool LANGUAGE plpgsql AS
+            'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN n < 10; END';
+        CREATE DOMAIN small AS int CHECK (is_small(VALUE)); CREATE TYPE pair AS (a small, b int)";
+    client.check(definitions, "CREATE TYPE").await;
+    client.prepare("SELECT $1::pair").await;
+    assert_eq!(client.execute("(1,2)").await, "(1,2) SELECT 1");
+    assert_eq!(client.execute("(10,2)").await, "23514");
+}

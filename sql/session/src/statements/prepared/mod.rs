@@ -274,6 +274,11 @@ impl Prepared {
             .try_for_each(|(value, to)| alluvium_executor::table::check_domain(value, *to, eval))
     }
 
+    /// Whether reading its parameters may call routines: those of a domain's constraints, also in a field of a row type.
+    pub(crate) fn has_custom_parameters(&self) -> bool {
+        self.parameters.iter().any(|parameter| parameter.custom != 0)
+    }
+
     pub(crate) fn describe(&self) -> Described {
         Described { parameters: self.parameters.clone(), columns: self.columns.clone() }
     }
