@@ -9,9 +9,13 @@ use super::Connection;
 use crate::client_gone;
 
 /// Whether the last statement of a group has ended with locks that its commit releases. Work that may be on a fiber then commits
-/// at once, so that the next holder of a hot row does not wait for a change of threads.
+/// at once, so that the next holder of a hot row does not wait for a change of threads. Deferred checks do not run early: their
+/// notices would overtake the statement's rows.
 pub(super) fn is_due(session: &Session, fetched: &Result<Option<Fetched>>) -> bool {
-    matches!(fetched, Ok(Some(Fetched::Complete(_)))) && session.has_implicit_transaction() && session.commit_may_lock()
+    matches!(fetched, Ok(Some(Fetched::Complete(_))))
+        && session.has_implicit_transaction()
+        && session.commit_may_lock()
+        && !session.has_deferred_checks()
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {

@@ -386,8 +386,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
                 self.session.begin_request(Request::Bind(statement));
+                // A bind that begins the transaction can wait, and its text gives a serializable transaction its signature.
+                let locking = if parameters.is_empty() { None } else { self.session.text_of_locking_bind(statement) };
+                let _timer = locking.as_ref().and_then(|text| {
+                    self.begin_activity(text);
+                    self.statement_timer()
+                });
                 let (class, session) = (SchedulingClass::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
-                let class = self.hooks.place(class, || session.bind_may_lock(statement));
+                let class = self.hooks.place(class, || locking.is_some());
                 let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
                 self.hooks.run(class, bind).await?;
                 backend::bind_complete(&mut self.output);

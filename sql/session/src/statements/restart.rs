@@ -79,9 +79,10 @@ impl Session {
         self.context.may_have_written()
     }
 
-    /// Whether binding a statement might request a lock.
-    pub fn bind_may_lock(&self, statement: &str) -> bool {
-        self.named_statement(statement).is_ok_and(|named| named.prepared.has_custom_parameters())
+    /// The text of a statement, if binding it begins the transaction and might request a lock.
+    pub fn text_of_locking_bind(&self, statement: &str) -> Option<String> {
+        let prepared = self.named_statement(statement).ok()?.prepared;
+        prepared.has_custom_parameters().then(|| prepared.text().to_owned())
     }
 
     /// Runs work that is repeated if a lock wait suspends it.

@@ -446,6 +446,11 @@ impl Session {
         matches!(self.block, Block::Implicit(_))
     }
 
+    /// Whether the commit has constraints to check or triggers to fire.
+    pub fn has_deferred_checks(&self) -> bool {
+        self.context.is_heavy() && !self.context.deferred().is_empty()
+    }
+
     /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
     pub fn end_statement_group(&mut self) -> Result<()> {
         if self.has_implicit_transaction() {

@@ -1,4 +1,4 @@
-//! Lock waits that take no thread. All connections of a test share one.
+//! Lock waits that suspend their task. All connections of a test share one.
 
 use alluvium_base::store::InterruptReason;
 
@@ -161,7 +161,7 @@ async fn later_locks_and_nested_statements_wait_in_place() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
-    let (_server, mut client, _temporary) = start().await;
+    let (server, mut client, _temporary) = start().await;
     let definitions = "
         CREATE FUNCTION is_small(n int) RETURNS bool LANGUAGE plpgsql AS
             'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN n < 10; END';
@@ -170,4 +170,8 @@ async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
     client.prepare("SELECT $1::pair").await;
     assert_eq!(client.execute("(1,2)").await, "(1,2) SELECT 1");
     assert_eq!(client.execute("(10,2)").await, "23514");
+    let mut holder = Client::connect(&server).await;
+    holder.run("SELECT pg_advisory_lock(1)").await;
+    client.check("SET statement_timeout = 200", "SET").await;
+    assert_eq!(client.execute("(1,2)").await, "57014");
 }

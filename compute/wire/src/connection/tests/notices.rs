@@ -35,6 +35,18 @@ async fn a_notice_follows_the_earlier_answers_while_its_function_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_notices_of_a_commit_follow_the_rows_of_its_statement() {
+    let (mut client, _context, _temporary) = connect().await;
+    let definitions = "CREATE TABLE t (n int);
+        CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE 'late'; RETURN NULL; END $$;
+        CREATE CONSTRAINT TRIGGER tell AFTER INSERT ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION tell()";
+    client.write_all(&query(definitions)).await.expect("it is sent");
+    kinds_until(&mut client, "CREATE TRIGGER").await;
+    client.write_all(&query("INSERT INTO t VALUES (1), (2) RETURNING n")).await.expect("it is sent");
+    assert_eq!(kinds_until(&mut client, "INSERT 0 2").await, "ZTDDNNC");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_notices_for_a_client_that_does_not_read_are_bounded() {
     let (mut client, context, _temporary) = connect().await;
     client.write_all(&query(&format!("{TALK}; SELECT talk(40, 1 << 20)"))).await.expect("it is sent");
