@@ -240,7 +240,8 @@ async fn a_loaded_table_is_analyzed_without_a_statement() {
     let analyzed = "SELECT reltuples = 5000 FROM pg_class WHERE relname = 'loaded'";
     let counted = "SELECT autoanalyze_count FROM pg_stat_user_tables";
     eventually("automatic ANALYZE", async || value(&admin, counted).await == "1").await;
-    assert_eq!(value(&admin, analyzed).await, "true");
+    // The run is counted at its commit, and its statistics show once that is durable.
+    eventually("its statistics", async || value(&admin, analyzed).await == "true").await;
 }
 
 #[tokio::test]
