@@ -2,7 +2,7 @@
 //!
 //! This is the only thread-local state of the SQL engine. It lasts for one call of [`supervise`], so a statement can change its
 //! thread between calls. It decides when work stops and what it is charged, and never what the work computes. A
-//! [fiber](crate::fiber) takes all of it along when it is suspended.
+//! [fiber] takes all of it along when it is suspended.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
