@@ -94,7 +94,7 @@ impl Bed {
             let mut writer = connect(&self.server);
             self.run(&mut writer, &format!("BEGIN; {script}")).expect("the script runs");
             let started = scope.spawn(start);
-            wait_until(|| started.is_finished() || self.server.store.locks().iter().any(|lock| !lock.granted));
+            wait_until(|| started.is_finished() || self.server.store.locks(None).iter().any(|lock| !lock.granted));
             assert!(!started.is_finished(), "{script}");
             self.run(&mut writer, "COMMIT").expect("the writer commits");
         });

@@ -29,6 +29,7 @@ use crate::blocking::block_on;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::config::ComputeConfig;
+use crate::dependency::Handover;
 use crate::engine::Engine;
 use crate::feed::Feed;
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
@@ -44,7 +45,7 @@ use crate::standby::state::Standby;
 use crate::standby::{self, REPORT_EVERY, Reporting};
 use crate::threads;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes, get_newest, last_key};
+use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
 pub struct Compute {
@@ -509,6 +510,10 @@ impl Store for Compute {
         self.engine.block_durable(lsn)
     }
 
+    fn wait_visible(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+        Box::pin(self.engine.wait_visible(lsn))
+    }
+
     fn is_standby(&self) -> bool {
         self.is_replica()
     }
@@ -525,11 +530,11 @@ impl Store for Compute {
     }
 
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        get_newest(&self.engine.sequencer, tree, key)
+        self.engine.sequencer.get_newest(tree, key)?.wait_until_visible(&self.engine)
     }
 
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>> {
-        last_key(&self.engine.sequencer, tree)
+        self.engine.sequencer.last_key(tree)?.wait_until_visible(&self.engine)
     }
 
     fn drop_temporary_trees(&self, session: &Interrupt) {
@@ -540,12 +545,7 @@ impl Store for Compute {
         if tree.is_temporary() {
             return Ok(!self.engine.temporary.exists(tree));
         }
-        // A freed root cannot be loaded until that is durable, which is not waited for.
-        let mut attempts = 0;
-        self.engine.sequencer.read_newest(|reader| {
-            attempts += 1;
-            Ok(attempts <= 2 && alluvium_storage::btree::PageReader::page(reader, tree.0)?.tree() != tree)
-        })
+        Ok(self.engine.sequencer.is_freed(tree)?.if_visible(&self.engine.positions).unwrap_or(false))
     }
 
     fn catalog_tree(&self) -> TreeId {
@@ -571,18 +571,30 @@ impl Store for Compute {
         exclusive: bool,
         wait: WaitPolicy,
     ) -> Result<bool> {
-        let (owner, modes) = (OwnerId::of_session(session.process()), LockModes::of_advisory(exclusive));
-        let acquired = self.engine.locks.acquire(owner, LockName::advisory(key), modes, wait, session)?;
+        let owner = OwnerId::of_session(session.process());
+        let modes = LockModes::of_advisory(exclusive);
+        let acquired = self.engine.locks.lock(owner, LockName::advisory(key), modes, wait, session)?;
+        // The lock outlives every transaction that could depend on the last holder's commit, so the grant waits for that commit.
+        // Only a granted request has a commit to wait for.
+        let acquired = acquired
+            .wait_until_visible(&self.engine)
+            .inspect_err(|_| self.unlock_for_session(session, key, exclusive))?;
         Ok(acquired != Acquired::Skipped)
     }
 
     fn unlock_for_session(&self, session: &Interrupt, key: AdvisoryKey, exclusive: bool) {
-        let (owner, modes) = (OwnerId::of_session(session.process()), LockModes::of_advisory(exclusive));
-        self.engine.locks.give_back(owner, LockName::advisory(key), modes);
+        let owner = OwnerId::of_session(session.process());
+        let handover = Handover::of_session(session, &self.engine.positions);
+        self.engine.locks.unlock_modes(owner, LockName::advisory(key), LockModes::of_advisory(exclusive), handover);
     }
 
-    fn locks(&self) -> Vec<LockStatus> {
-        self.engine.locks.status()
+    fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus> {
+        let locks = self.engine.locks.status();
+        // The commits that a replica applies release no locks there.
+        if let Some(reader) = reader.filter(|_| !self.is_replica()) {
+            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
+        }
+        locks
     }
 
     fn snapshots_in_use(&self) -> Vec<Lsn> {

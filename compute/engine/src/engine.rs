@@ -65,12 +65,46 @@ impl Engine {
         if lsn <= self.positions.durable() {
             return Ok(());
         }
+        self.hurry(lsn);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
+        block_on(&self.runtime, self.shipper.wait_durable(lsn))?
+    }
+
+    /// Waits from synchronous code until new snapshots show the commit at `lsn`, on which the caller depends.
+    ///
+    /// Errors: those of the thread's interrupt, and those of [`Engine::wait_visible`].
+    pub(crate) fn block_visible(&self, lsn: Lsn) -> Result<()> {
+        if lsn <= self.positions.visible() {
+            return Ok(());
+        }
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
+        block_on(&self.runtime, self.wait_visible(lsn))?
+    }
+
+    /// Implements [`Store::wait_visible`](alluvium_base::store::Store::wait_visible).
+    pub(crate) fn wait_visible(&self, lsn: Lsn) -> impl Future<Output = Result<()>> + Send + use<> {
+        let applied = self.positions.applied();
+        assert!(lsn <= applied, "a session depends on {lsn} of another store; this one has applied {applied}");
+        // An asynchronous commit is visible before it is durable. Any other commit becomes visible by becoming durable.
+        let is_visible = lsn <= self.positions.visible();
+        if !is_visible {
+            self.hurry(lsn);
+        }
+        let shipper = self.shipper.clone();
+        async move {
+            if is_visible {
+                return Ok(());
+            }
+            shipper.wait_durable(lsn).await.map_err(|_| shipper.unconfirmed_dependency(lsn))
+        }
+    }
+
+    /// Ships the commits up to `lsn` without the delay of group commit, because a session that may hold locks waits for them.
+    fn hurry(&self, lsn: Lsn) {
         self.shipper.group_commit.hurry(lsn);
         if lsn > self.positions.shipped() {
             self.sequencer.ship_more();
         }
-        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
-        block_on(&self.runtime, self.shipper.wait_durable(lsn))?
     }
 
     /// Pages to be given back by the background thread.

@@ -15,6 +15,7 @@
 //! # Further invariants
 //!
 //! - Applying a commit cannot be undone. A failure during it stops this compute, and the batch is never shipped.
+//! - A reader depends on every undurable commit that it learns of (`compute/engine/src/dependency/mod.rs`).
 //! - Nothing waits inside the sequencer. A missing page ends the attempt and is fetched outside, and the commit
 //!   retries.
 //! - A page version newer than the durable LSN is never evicted, because no page server has it.
@@ -43,6 +44,7 @@ pub mod blocking;
 mod cache;
 mod compute;
 mod config;
+mod dependency;
 mod engine;
 mod feed;
 mod lock;

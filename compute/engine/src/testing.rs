@@ -36,6 +36,8 @@ pub struct MemoryLog {
     delay: Option<Duration>,
     /// While true, questions about the branch fail.
     is_cut_off: AtomicBool,
+    /// While true, appends are refused for lack of space.
+    is_full: AtomicBool,
     /// Before a question about the branch is answered.
     status_delay: Option<Duration>,
     /// Successful calls of [`LogClient::append_now`].
@@ -59,6 +61,8 @@ pub enum Fault {
     LostAnswer,
     /// It is not taken.
     Refused(LogError),
+    /// It is not taken, and the answer says that another compute has become the primary.
+    Fenced,
     /// The caller's side panics.
     Panics,
 }
@@ -96,6 +100,11 @@ impl MemoryLog {
         self.is_cut_off.store(cut_off, Ordering::Release);
     }
 
+    /// Refuses appends for lack of space, or takes them again.
+    pub fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Release);
+    }
+
     /// Plans the next appends' faults.
     pub fn fail_next(&self, faults: impl IntoIterator<Item = Fault>) {
         self.state.lock().faults.extend(faults);
@@ -112,10 +121,16 @@ impl MemoryLog {
     }
 
     fn take(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: Bytes) -> Result<Lsn, LogError> {
+        if self.is_full.load(Ordering::Acquire) {
+            return Err(LogError::NoSpace { reason: "the test has filled the log".into() });
+        }
         let mut state = self.state.lock();
         let fault = if state.faults.is_empty() { None } else { Some(state.faults.remove(0)) };
         match &fault {
             Some(Fault::Refused(error)) => return Err(error.clone()),
+            Some(Fault::Fenced) => {
+                return Err(LogError::Fenced { branch, epoch, current: Epoch(epoch.0 + 1), end_lsn: state.end_lsn });
+            }
             Some(Fault::Panics) => panic!("a fault that a test has planned"),
             Some(Fault::LostAnswer) | None => {}
         }

@@ -8,6 +8,7 @@ use crate::fiber::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
+use crate::store::SessionDependencies;
 use crate::suspension::Suspension;
 use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
@@ -72,6 +73,8 @@ pub struct Interrupt {
     is_overdue: AtomicBool,
     /// The state of lock waits that take no thread.
     pub suspension: Suspension,
+    /// The commits on which the session's snapshots and answers depend.
+    pub dependencies: SessionDependencies,
     /// The session's counters of reads and writes.
     pub usage: Usage,
     /// Counts the CPU time of the columnar engine's threads for this session, once it is set.
@@ -95,6 +98,7 @@ impl Default for Interrupt {
             overdue_handler: OnceLock::new(),
             is_overdue: AtomicBool::new(false),
             suspension: Suspension::default(),
+            dependencies: SessionDependencies::default(),
             usage: Usage::default(),
             worker_cpu: OnceLock::new(),
         }

@@ -270,8 +270,6 @@ pub struct Session {
     portals: statements::portal_map::PortalMap,
     copy_in: Option<copy::from::CopyInProgress>,
     commit_lsn: Option<Lsn>,
-    /// An undurable commit that the last transaction saw before it was rolled back. The next one must see it, too.
-    seen_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
     deferrable: Option<bool>,
     /// Rows that searches of the statement that begins now may read.

@@ -606,7 +606,7 @@ impl SystemInformation for SessionContext {
 
     fn activity(&self) -> Vec<Activity> {
         let (clients, steps) = (self.server.activity.sessions(), self.server.step_sessions.activities());
-        let locks = self.server.store.locks();
+        let locks = self.server.store.locks(None);
         let sessions = clients.iter().map(|session| (session, None));
         sessions
             .chain(steps.iter().map(|session| (session, Some("vector index worker"))))

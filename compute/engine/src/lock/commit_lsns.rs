@@ -13,12 +13,13 @@ use alluvium_storage::Lsn;
 use foldhash::fast::FixedState;
 
 use super::{LockModes, LockName};
+use crate::dependency::Handover;
 
 /// A power of two. Some hundred are in use at a time, those of commits that are not durable.
 const PLACES: usize = 1 << 14;
 
 /// See the module.
-pub(crate) struct CommitLsns {
+pub(super) struct CommitLsns {
     places: Box<[AtomicU64]>,
     /// Of row locks on disk, which are too many to be noted one by one.
     spilled: AtomicU64,
@@ -34,8 +35,10 @@ impl CommitLsns {
         &self.places[hash.wrapping_add(u64::from(strong)) as usize % PLACES]
     }
 
-    /// Before a commit that ends at `lsn` gives back a lock.
-    pub(crate) fn note_release(&self, name: LockName, modes: LockModes, lsn: Lsn) {
+    /// Notes a handover under a lock's name. This must precede the release of these modes.
+    #[inline]
+    pub(super) fn note_release(&self, name: LockName, modes: LockModes, handover: Handover) {
+        let Some(lsn) = handover.lsn() else { return };
         let hash = FixedState::default().hash_one(name);
         self.place(hash, false).fetch_max(lsn.0, Ordering::AcqRel);
         if name.is_table() && modes.keeps_writers_out() {
@@ -44,15 +47,17 @@ impl CommitLsns {
     }
 
     /// [`CommitLsns::note_release`] for row locks on disk.
-    pub(crate) fn note_release_of_spilled(&self, lsn: Lsn) {
+    pub(super) fn note_release_of_spilled(&self, handover: Handover) {
+        let Some(lsn) = handover.lsn() else { return };
         self.spilled.fetch_max(lsn.0, Ordering::AcqRel);
     }
 
     /// After a lock was granted: the end of the newest commit, or a later one, that has given it back in a mode that would have kept
     /// this one waiting.
-    pub(crate) fn released_at(&self, name: LockName, modes: LockModes) -> Lsn {
-        // Writers of a table do not mind each other.
-        let strong = name.is_table() && !modes.keeps_writers_out();
+    pub(super) fn released_at(&self, name: LockName, modes: LockModes) -> Lsn {
+        // Queries and writers of a table do not conflict with each other. SHARE UPDATE EXCLUSIVE admits writers too, but it conflicts
+        // with itself, so it must look at all releases.
+        let strong = name.is_table() && modes.is_weak();
         let released = self.place(FixedState::default().hash_one(name), strong).load(Ordering::Acquire);
         Lsn(if name.is_table() { released } else { released.max(self.spilled.load(Ordering::Acquire)) })
     }

@@ -13,12 +13,14 @@
 //! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
 //! - **A wait takes no thread** where the session allows it (`suspended.rs`).
+//! - **A grant carries the commit of the lock's last holder**, which may not be durable yet (`handover.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
 mod commit_gate;
 mod commit_lsns;
 mod deadlock;
 mod fast_path;
+mod handover;
 mod modes;
 mod owner;
 mod run;

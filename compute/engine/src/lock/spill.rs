@@ -39,7 +39,7 @@ struct Part {
     level: u32,
 }
 
-/// The spilled locks of one transaction. They are held until [`SpilledLocks::release_from`].
+/// The spilled locks of one transaction. They are held until [`LockTable::unlock_spilled`].
 #[derive(Clone)]
 pub(crate) struct SpilledLocks {
     /// The owner is no identity: a session may have two transactions at once.
@@ -150,7 +150,7 @@ impl SpilledLocks {
     }
 
     /// Releases the grants from a position on, and wakes the waiters that can now be granted theirs.
-    pub(crate) fn release_from(&mut self, table: &LockTable, position: u64) {
+    pub(super) fn release_from(&mut self, table: &LockTable, position: u64) {
         self.parts.retain(|part| part.positions.start < position);
         if let Some(last) = self.parts.last_mut() {
             last.positions.end = last.positions.end.min(position);

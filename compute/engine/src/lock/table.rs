@@ -57,7 +57,7 @@ pub(crate) struct LockTable {
     pub(super) spilled: Published,
     waited: AtomicU64,
     pub(super) deadlocks: AtomicU64,
-    pub(crate) commit_lsns: CommitLsns,
+    pub(super) commit_lsns: CommitLsns,
 }
 
 /// The request of each waiting session.
@@ -316,11 +316,8 @@ impl LockTable {
         &self.shards[self.shard_index(name)]
     }
 
-    /// Takes a lock for `owner`, waiting as the policy and the interrupt's lock_timeout allow.
-    ///
-    /// Errors: 55P03 (NOWAIT, lock_timeout), 57014 (cancel, statement_timeout), 40P01 (deadlock).
-    /// [`SqlError::suspended`] in place of a wait, if the session allows it.
-    pub(crate) fn acquire(
+    /// [`LockTable::lock`] without the commit of the lock's last holder.
+    pub(super) fn acquire(
         &self,
         owner: OwnerId,
         name: LockName,
@@ -379,12 +376,12 @@ impl LockTable {
 
     /// Takes one mode of a table's lock on the fast path, until [`LockTable::release_table`]. False: [`LockTable::acquire`] must be called.
     #[inline]
-    pub(crate) fn acquire_weak(&self, owner: OwnerId, table: u64, mode: LockModes) -> bool {
+    pub(super) fn acquire_weak(&self, owner: OwnerId, table: u64, mode: LockModes) -> bool {
         mode.is_weak() && self.fast_path.acquire(owner.0, table, (owner, mode))
     }
 
     /// Gives back modes of a table's lock, on whichever path they were taken.
-    pub(crate) fn release_table(&self, owner: OwnerId, table: u64, mut modes: LockModes) {
+    pub(super) fn release_table(&self, owner: OwnerId, table: u64, mut modes: LockModes) {
         self.fast_path.release(owner.0, table, |(holder, mode)| {
             let is_released = holder == owner && modes.contains(mode);
             if is_released {
@@ -429,7 +426,7 @@ impl LockTable {
     }
 
     /// Takes a table's lock if that is possible within `patience`.
-    pub(crate) fn acquire_within(
+    pub(super) fn acquire_within(
         &self,
         owner: OwnerId,
         name: LockName,
@@ -446,7 +443,7 @@ impl LockTable {
     }
 
     /// Waits until the present holders of a table's lock no longer conflict with `modes`. Errors as for [`LockTable::acquire`].
-    pub(crate) fn wait_for_holders(
+    pub(super) fn wait_for_holders(
         &self,
         owner: OwnerId,
         name: LockName,
@@ -459,7 +456,7 @@ impl LockTable {
         })
     }
 
-    /// [`LockTable::wait_for_holders`] without a waiting thread, for an owner that does nothing else. The result tells whether the wait is over.
+    /// [`LockTable::wait_for_lockers`] without a waiting thread, for an owner that does nothing else. The result tells whether the wait is over.
     pub(crate) fn watch_holders(
         &self,
         owner: OwnerId,
@@ -564,17 +561,18 @@ impl LockTable {
     }
 
     /// Releases locks of `owner` and wakes the waiters that can now be granted theirs.
-    pub(crate) fn release(&self, owner: OwnerId, names: impl IntoIterator<Item = LockName>) {
+    #[cfg(test)]
+    pub(super) fn release(&self, owner: OwnerId, names: impl IntoIterator<Item = LockName>) {
         names.into_iter().for_each(|name| self.weaken(owner, name, LockModes::NONE));
     }
 
     /// Leaves `owner` only these modes of a lock, and wakes the waiters that can now be granted theirs.
-    pub(crate) fn weaken(&self, owner: OwnerId, name: LockName, to: LockModes) {
+    pub(super) fn weaken(&self, owner: OwnerId, name: LockName, to: LockModes) {
         self.change(&mut self.shard(name).lock(), name, |lock| lock.weaken(owner, to));
     }
 
     /// Gives back some modes of a lock.
-    pub(crate) fn give_back(&self, owner: OwnerId, name: LockName, modes: LockModes) {
+    pub(super) fn give_back(&self, owner: OwnerId, name: LockName, modes: LockModes) {
         self.change(&mut self.shard(name).lock(), name, |lock| lock.weaken(owner, lock.held_by(owner).minus(modes)));
     }
 

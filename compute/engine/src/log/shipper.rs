@@ -341,6 +341,17 @@ impl Shipper {
         error.with_detail(format!("Its commit record ends at {lsn}{}.", reason.unwrap_or_default()))
     }
 
+    /// The error in place of an answer that rests on the commit at `lsn`, after the wait for that commit has failed.
+    #[cold]
+    pub(crate) fn unconfirmed_dependency(&self, lsn: Lsn) -> SqlError {
+        // The reason why commits are refused says more than that one of them is unconfirmed.
+        self.check().err().unwrap_or_else(|| {
+            let text = "the answer depends on a commit that the log service has not confirmed";
+            SqlError::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, text)
+                .with_detail(format!("The commit record ends at {lsn}."))
+        })
+    }
+
     /// Resolves when `lsn` is durable, or with 08007.
     pub(crate) fn wait_durable(self: &Arc<Self>, lsn: Lsn) -> DurableWait {
         DurableWait { shipper: self.clone(), lsn, began: Instant::now() }

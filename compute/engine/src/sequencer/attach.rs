@@ -98,7 +98,6 @@ impl Sequencer {
         };
         match outcome {
             Ok(lsn) => {
-                self.recent_writes.note_unlisted(lsn);
                 self.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 Ok(Attached::Done(lsn))
             }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::staged::Staged;
-use super::writer::{BatchWriter, NewestReader};
+use super::writer::BatchWriter;
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
@@ -129,9 +129,6 @@ impl Sequencer {
             drop(staged);
             match outcome {
                 Ok(lsn) => {
-                    if lsn > self.positions.sealed() {
-                        self.recent_writes.note(commit, lsn);
-                    }
                     self.commits.fetch_add(1, Ordering::Relaxed);
                     return Ok(Some(lsn));
                 }
@@ -297,6 +294,7 @@ impl Sequencer {
         }
         inner.dropped.extend(&commit.dropped);
         self.attach(&commit.attached, lsn);
+        self.recent_writes.note(commit, lsn);
         self.changed_keys.note(commit, lsn);
         self.serializable.committed(commit, lsn);
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
@@ -416,27 +414,6 @@ impl Sequencer {
             self.show_if_asynchronous(inner, commit, lsn);
         }
         Ok(lsn)
-    }
-
-    /// Reads at the newest applied state, above the sealed boundary. `read` must not wait; it is run again
-    /// after each page that it found missing.
-    pub(crate) fn read_newest<T>(
-        &self,
-        mut read: impl FnMut(&NewestReader<'_>) -> Result<T, SequencerError>,
-    ) -> Result<T> {
-        let mut pins = Vec::new();
-        loop {
-            let outcome = {
-                let _inner = self.enter()?;
-                let guard = reclamation::pin();
-                read(&NewestReader::new(&self.cache, &guard))
-            };
-            match outcome {
-                Err(SequencerError::NotResident(page)) => pins.push(self.cache.load_current(page)?),
-                Ok(value) => return Ok(value),
-                Err(error) => return Err(error.into_sql()),
-            }
-        }
     }
 }
 

@@ -19,6 +19,7 @@ mod attach;
 pub(crate) mod changed_keys;
 mod commit;
 mod feed;
+mod newest;
 mod rebuilt;
 mod recent_writes;
 mod staged;
@@ -41,6 +42,7 @@ pub(crate) use attach::{Attached, LargeBatch};
 use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;
+pub(crate) use newest::Since;
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
@@ -87,7 +89,7 @@ pub(crate) struct Sequencer {
     pub(crate) catalog_tree: TreeId,
     pub(crate) pending_frees_tree: TreeId,
     commits: AtomicU64,
-    pub(crate) recent_writes: RecentWrites,
+    recent_writes: RecentWrites,
     /// Trees attached since the start, and where: a snapshot below reads them as empty, although their pages
     /// (of a load, say) are there.
     attached: Mutex<HashMap<TreeId, Lsn>>,

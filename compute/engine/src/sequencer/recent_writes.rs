@@ -1,10 +1,10 @@
-//! [`RecentWrites`]: the keys that may have changed above the sealed boundary.
+//! [`RecentWrites`]: for each key, an upper bound on the LSN of the last commit that has written it.
 //!
-//! The newest pages of a busy table can be read only inside the sequencer. A key that no unsealed commit has written has the same
-//! value in the sealed pages, so checks of unique keys and of locked rows read those.
+//! The bound has two uses. A reader of the newest state [depends](crate::dependency) on that commit. And if that commit is sealed, the
+//! reader finds the key's value in the sealed pages, and need not enter the sequencer.
 //!
-//! A commit notes its keys after it has left the sequencer, and before it releases its locks. Keys share slots by hash; a collision
-//! causes a read inside the sequencer.
+//! Keys share slots by hash. As in a Bloom filter, a commit notes its LSN in two slots for each key, and the smaller of the two is the
+//! bound. A collision in both causes a needless dependency or a read inside the sequencer, and never a wrong result.
 
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,41 +14,77 @@ use foldhash::quality::FixedState;
 
 use super::Commit;
 
-/// A power of two, far above the keys of a usual group.
-const SLOTS: usize = 1 << 15;
+/// A power of two, far above the number of keys that undurable commits usually have.
+const KEY_SLOTS: usize = 1 << 15;
+/// Slots for whole trees. They are rarely written.
+const TREE_SLOTS: usize = 1 << 8;
+/// The most keys of one tree that a commit notes one by one. More would fill the slots, and hold the sequencer for long.
+const MAX_LISTED_KEYS: usize = 1 << 10;
 
-/// See the module.
-pub(crate) struct RecentWrites {
-    slots: Box<[AtomicU64]>,
-    /// End of the last batch whose keys are not listed.
-    unlisted: AtomicU64,
+/// The last writes of keys. Only the sequencer's holder changes the slots, and it does so before the commit can be read.
+pub(super) struct RecentWrites {
+    keys: Box<[AtomicU64]>,
+    /// The end of the last commit that may have changed any key of a tree.
+    trees: Box<[AtomicU64]>,
+    /// The end of the last batch of the engine's own. Such a batch fills or frees trees, and is no transaction's commit.
+    upkeep: AtomicU64,
 }
 
 impl RecentWrites {
     pub(super) fn new() -> Self {
-        Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), unlisted: AtomicU64::new(0) }
+        let slots = |count| (0..count).map(|_| AtomicU64::new(0)).collect();
+        Self { keys: slots(KEY_SLOTS), trees: slots(TREE_SLOTS), upkeep: AtomicU64::new(0) }
     }
 
-    fn slot(&self, tree: TreeId, key: &[u8]) -> &AtomicU64 {
-        &self.slots[FixedState::default().hash_one((tree, key)) as usize % SLOTS]
+    #[inline]
+    fn key_slots(&self, tree: TreeId, key: &[u8]) -> [&AtomicU64; 2] {
+        let hash = FixedState::default().hash_one((tree, key));
+        [hash, hash >> 32].map(|bits| &self.keys[bits as usize % KEY_SLOTS])
     }
 
-    /// Notes a commit whose writes are all in memory.
+    #[inline]
+    fn tree_slot(&self, tree: TreeId) -> &AtomicU64 {
+        &self.trees[FixedState::default().hash_one(tree) as usize % TREE_SLOTS]
+    }
+
+    /// Notes a commit that ends at `lsn`. The caller holds the sequencer, so LSNs arrive in order and a plain store is enough.
     pub(super) fn note(&self, commit: &Commit, lsn: Lsn) {
-        for tree in &commit.trees {
-            for (key, _) in tree.pairs() {
-                self.slot(tree.tree, key).fetch_max(lsn.0, Ordering::AcqRel);
+        for written in &commit.trees {
+            match written.writes.in_memory().filter(|writes| writes.len() <= MAX_LISTED_KEYS) {
+                Some(writes) => {
+                    for slot in writes.keys().flat_map(|key| self.key_slots(written.tree, key)) {
+                        slot.store(lsn.0, Ordering::Release);
+                    }
+                }
+                None => self.tree_slot(written.tree).store(lsn.0, Ordering::Release),
             }
+        }
+        // The rows of a bulk load, and those of a dropped tree, are not among the commit's writes.
+        for tree in commit.attached.iter().chain(&commit.dropped) {
+            self.tree_slot(*tree).store(lsn.0, Ordering::Release);
         }
     }
 
-    /// Notes a batch that may have changed any key.
-    pub(super) fn note_unlisted(&self, lsn: Lsn) {
-        self.unlisted.fetch_max(lsn.0, Ordering::AcqRel);
+    /// Notes a batch of the engine's own that ends at `lsn`.
+    pub(super) fn note_upkeep(&self, lsn: Lsn) {
+        self.upkeep.fetch_max(lsn.0, Ordering::AcqRel);
     }
 
-    /// Whether a key is known to be as it was at `sealed`, a sealed boundary that was read after the key was locked.
-    pub(crate) fn is_unchanged(&self, tree: TreeId, key: &[u8], sealed: Lsn) -> bool {
-        self.slot(tree, key).load(Ordering::Acquire).max(self.unlisted.load(Ordering::Acquire)) <= sealed.0
+    /// An LSN after which no commit has written a key. To bound a value that was read, call it after the read.
+    #[inline]
+    pub(super) fn last_write(&self, tree: TreeId, key: &[u8]) -> Lsn {
+        let [first, second] = self.key_slots(tree, key).map(|slot| slot.load(Ordering::Acquire));
+        Lsn(first.min(second)).max(self.last_write_of_tree(tree))
+    }
+
+    /// An LSN after which no commit has attached or dropped a tree, or written keys of it that are not listed.
+    #[inline]
+    pub(super) fn last_write_of_tree(&self, tree: TreeId) -> Lsn {
+        Lsn(self.tree_slot(tree).load(Ordering::Acquire))
+    }
+
+    /// Whether a key is known to be as it was at `sealed`, a sealed boundary.
+    pub(super) fn is_unchanged(&self, tree: TreeId, key: &[u8], sealed: Lsn) -> bool {
+        self.last_write(tree, key) <= sealed && self.upkeep.load(Ordering::Acquire) <= sealed.0
     }
 }

@@ -58,7 +58,7 @@ impl Sequencer {
             };
             match outcome {
                 Ok(lsn) => {
-                    self.recent_writes.note_unlisted(lsn);
+                    self.recent_writes.note_upkeep(lsn);
                     return Ok((made.expect("set by a change that went well"), lsn));
                 }
                 Err(SequencerError::NotResident(page)) => pins.push(self.cache.load_current(page)?),

@@ -8,6 +8,7 @@
 use alluvium_storage::Lsn;
 
 use super::{Commit, CommitMode, Inner, Sequencer};
+use crate::dependency::Observed;
 
 /// The part of the page cache (1/n) that undurable versions may take before only whole groups are sealed.
 const UNDURABLE_SHARE: u32 = 8;
@@ -15,14 +16,17 @@ const UNDURABLE_SHARE: u32 = 8;
 const ASYNCHRONOUS_TAIL_BYTES: u64 = 1 << 20;
 
 impl Sequencer {
-    /// A readable LSN that holds the applied commit at `lsn`. `None`: the caller must wait until that is durable.
-    pub(crate) fn seal(&self, lsn: Lsn) -> Option<Lsn> {
+    /// A readable LSN that holds the applied commit at `lsn`, for the next holder of a lock. With `None` the caller must wait until
+    /// that commit is durable.
+    pub(crate) fn seal(&self, lsn: Lsn) -> Option<Observed<Lsn>> {
         self.shipper.check().ok()?;
         if lsn > self.positions.sealed() {
             let _inner = self.enter().ok().filter(|_| self.has_room_for_seal())?;
             self.positions.set_sealed(self.positions.applied());
         }
-        Some(self.positions.sealed())
+        let sealed = self.positions.sealed();
+        assert!(lsn <= sealed, "the commit at {lsn} has not been applied; the pages end at {sealed}");
+        Some(Observed::under_lock(sealed, sealed))
     }
 
     /// Makes the commit that was just applied visible, if it is asynchronous and the tail is within its bounds. Otherwise it becomes

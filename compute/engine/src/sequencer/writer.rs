@@ -111,7 +111,7 @@ impl PageWriter for BatchWriter<'_> {
 }
 
 /// Exists only while its maker holds the sequencer, and changes nothing meanwhile.
-pub(crate) struct NewestReader<'a> {
+pub(super) struct NewestReader<'a> {
     cache: &'a PageCache,
     guard: &'a Guard,
 }

@@ -231,6 +231,11 @@ impl Conflicts {
         self.history.widen_reads(Target::Rows(tree));
     }
 
+    /// Whether a member can no longer commit.
+    pub(super) fn is_doomed(&self, id: MemberId) -> bool {
+        self.members.get(&id).is_some_and(|member| member.is_doomed)
+    }
+
     /// Removes a member, and returns whether it was doomed.
     pub(super) fn leave(&mut self, id: MemberId, durable: Lsn) -> bool {
         let member = self.members.remove(&id).expect("a member leaves once");

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::admission::{Admission, LONG_TURN};
 use super::recording_cursor::Scan;
 use super::{MemberId, Role, Span, Target, Tracker};
+use crate::dependency::Observed;
 
 /// See the module. On a replica it never joins, and records nothing.
 pub(crate) struct Participant {
@@ -215,6 +216,13 @@ impl Participant {
         let mut state = self.tracker.state.lock();
         state.conflicts.begin_commit(self.id)?;
         Ok(!state.publication.exists())
+    }
+
+    /// The commits on which the transaction's serialization failure rests, if it has one. The tracker knows commits from the moment
+    /// that they are applied, and does not record which of them have doomed a member.
+    pub(crate) fn cause_of_failure(&self) -> Observed<()> {
+        let is_doomed = self.joined_at.get().is_some() && self.tracker.state.lock().conflicts.is_doomed(self.id);
+        Observed::read((), if is_doomed { self.tracker.positions.applied() } else { Lsn::ZERO })
     }
 
     /// Ends the transaction. Its reads stay on record if it has committed.

@@ -2,11 +2,11 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{SavepointId, TableLockMode};
-use alluvium_storage::Lsn;
 use smallvec::SmallVec;
 
 use super::overlay::reservations::Reservations;
 use super::spilling::Spilling;
+use crate::dependency::Handover;
 use crate::engine::Engine;
 use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
 
@@ -102,16 +102,13 @@ impl Locks {
         self.spilled_rows() + self.rows.len() as u64
     }
 
-    /// Releases the row locks that were granted from a position on. `lsn` is as for [`Locks::finish`].
+    /// Releases the row locks that were granted from a position on.
     #[inline]
-    pub fn release_rows_from(&mut self, table: &LockTable, position: u64, lsn: Option<Lsn>) {
+    pub fn release_rows_from(&mut self, table: &LockTable, position: u64, handover: Handover) {
         let kept = position.saturating_sub(self.spilled_rows()) as usize;
-        release_grants(table, self.owner, &mut self.rows, kept, lsn);
+        release_grants(table, self.owner, &mut self.rows, kept, handover);
         if let Some(spilled) = self.spilled.as_mut().filter(|spilled| position < spilled.end()) {
-            if let Some(lsn) = lsn {
-                table.commit_lsns.note_release_of_spilled(lsn);
-            }
-            spilled.release_from(table, position);
+            table.unlock_spilled(spilled, position, handover);
         }
     }
 
@@ -158,38 +155,34 @@ impl Locks {
     }
 
     /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger.
-    /// `builds_on`: what the transaction has seen under locks and is not durable.
-    pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, builds_on: Option<Lsn>) {
+    pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, handover: Handover) {
         let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);
         let mark = self.savepoints[position].1.clone();
-        self.release_after(table, &mark, builds_on);
+        self.release_after(table, &mark, handover);
         self.tables = mark.tables;
     }
 
-    /// Releases all locks. `lsn`: what their next holders build on, if that may not be durable.
-    pub fn finish(&mut self, table: &LockTable, lsn: Option<Lsn>) {
-        self.release_after(table, &Mark::default(), lsn);
+    /// Releases all locks.
+    pub fn finish(&mut self, table: &LockTable, handover: Handover) {
+        self.release_after(table, &Mark::default(), handover);
         self.tables.clear();
     }
 
     #[inline]
-    fn release_after(&mut self, table: &LockTable, mark: &Mark, lsn: Option<Lsn>) {
+    fn release_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
         // They go first: a waiter that is woken must not find them again.
         match (&self.reservations, mark.reservations) {
             (Some(reservations), Some(savepoint)) => reservations.rollback_to(savepoint),
             _ => self.reservations = None,
         }
-        self.release_rows_from(table, mark.rows, lsn);
-        release_grants(table, self.owner, &mut self.advisory, mark.advisory, lsn);
+        self.release_rows_from(table, mark.rows, handover);
+        release_grants(table, self.owner, &mut self.advisory, mark.advisory, handover);
         // Tables are only appended, so they have the same positions in the mark.
         for (at, (oid, modes)) in self.tables.iter().enumerate() {
             let released = mark.tables.get(at).map_or(*modes, |(_, kept)| modes.minus(*kept));
             if released != LockModes::NONE {
-                if let Some(lsn) = lsn {
-                    table.commit_lsns.note_release(LockName::table(*oid), *modes, lsn);
-                }
-                table.release_table(self.owner, *oid, released);
+                table.unlock_table(self.owner, *oid, released, handover);
             }
         }
     }
@@ -197,13 +190,10 @@ impl Locks {
 
 /// Releases the grants after the first `kept`.
 #[inline]
-fn release_grants(table: &LockTable, owner: OwnerId, grants: &mut Vec<Grant>, kept: usize, lsn: Option<Lsn>) {
+fn release_grants(table: &LockTable, owner: OwnerId, grants: &mut Vec<Grant>, kept: usize, handover: Handover) {
     // Oldest first: a lock that was raised goes in one step, or a later waiter for a weaker mode would overtake the others.
     for grant in grants.iter().skip(kept) {
-        if let Some(lsn) = lsn {
-            table.commit_lsns.note_release(grant.name, grant.modes, lsn);
-        }
-        table.weaken(owner, grant.name, grant.before);
+        table.unlock(owner, *grant, handover);
     }
     grants.truncate(kept);
 }

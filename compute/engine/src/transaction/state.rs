@@ -34,8 +34,8 @@ pub(super) struct State {
     /// Present once a change has been captured, or an origin set.
     pub(super) changes: Option<Box<ChangeQueue>>,
     pub(super) statements: OpenStatements,
-    /// Where `trees` stood at each savepoint.
-    pub(super) savepoint_marks: Vec<(SavepointId, TreesMark)>,
+    /// The open savepoints, oldest first.
+    pub(super) savepoint_marks: Vec<SavepointMark>,
     /// Loads begun so far.
     pub(super) loads: u64,
     /// REPEATABLE READ takes its snapshot with its first statement. A statement at the newest LSN has one of
@@ -47,6 +47,15 @@ pub(super) struct State {
     /// On a read replica, from the first table of a statement until its snapshot.
     pub(super) gate_pass: Option<GatePass>,
     pub(super) finished: bool,
+}
+
+/// The state to which a rollback to a savepoint returns.
+#[derive(Clone, Copy)]
+pub(super) struct SavepointMark {
+    pub(super) id: SavepointId,
+    pub(super) trees: TreesMark,
+    /// The value of [`Dependencies::under_locks`](crate::dependency::Dependencies::under_locks) at the savepoint.
+    pub(super) under_locks: Lsn,
 }
 
 impl Shared {
@@ -86,7 +95,7 @@ impl State {
     /// Forgets the savepoints from this one on.
     pub(super) fn release(&mut self, savepoint: SavepointId) {
         self.overlay.release(savepoint);
-        self.savepoint_marks.truncate(self.savepoint_marks.partition_point(|(id, _)| *id < savepoint));
+        self.savepoint_marks.truncate(self.savepoint_marks.partition_point(|mark| mark.id < savepoint));
         self.locks.release_savepoint(savepoint);
     }
 }

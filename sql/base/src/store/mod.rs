@@ -8,8 +8,12 @@
 //!
 //! A transaction's writes are private until it commits. Rows are read and written through its statements ([`Statement`]), each of
 //! which has a snapshot of its own.
+//!
+//! Some methods look beyond the snapshot, and can meet a commit that is not durable yet. Their callers have nothing to remember. A
+//! method of a transaction records that commit in the [`SessionDependencies`], and a method of the store waits for it.
 
 mod change_feed;
+mod dependencies;
 mod differences;
 mod key_batch;
 mod range_batch;
@@ -27,6 +31,7 @@ use bytes::Bytes;
 pub use self::change_feed::{
     ChangeFeed, DescriptionId, FeedChange, FeedCommit, FeedCursor, FeedDescription, MAX_ORIGIN_BYTES, NewChange, Origin,
 };
+pub use self::dependencies::SessionDependencies;
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
 pub use self::range_batch::RangeBatch;
@@ -303,10 +308,6 @@ pub trait Transaction: Statements + Send + Sync {
     /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
     /// Waits until it is durable.
     fn retain_snapshot(&self) -> Result<Lsn>;
-    /// The newest commit that the transaction may have seen under its locks, unless that is durable. Valid after its end, too.
-    fn undurable_dependency(&self) -> Option<Lsn> {
-        None
-    }
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on, or accepts them again. A transaction that began read-only, or reads history, stays so.
     fn set_read_only(&self, read_only: bool);
@@ -333,8 +334,8 @@ pub trait Transaction: Statements + Send + Sync {
     /// Forgets the point and those after it; their writes stay.
     fn release(&self, savepoint: SavepointId);
 
-    /// The newest value, committed by anyone or written by any statement here. Only
-    /// meaningful while this transaction holds the key's row lock.
+    /// The newest value, committed by any transaction or written by any statement of this one. It stays the newest only while this
+    /// transaction holds a lock that its writers need. The transaction's later snapshots include the commit that wrote it.
     fn get_latest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     /// Whether the snapshot of a REPEATABLE READ transaction has a key. `None` where only the newest state counts: under READ
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
@@ -538,6 +539,10 @@ pub trait Store: Send + Sync {
     fn block_until_durable(&self, lsn: Lsn) -> Result<()> {
         crate::fiber::block_on(self.wait_durable(lsn))
     }
+    /// Resolves when new snapshots show the commit that ends at `lsn`, for a session that depends on that commit.
+    ///
+    /// It fails if the commit may be lost. The error is the one that a new commit would get, such as 53100 or 57P01, or else 08007.
+    fn wait_visible(&self, lsn: Lsn) -> std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>>;
     /// Whether this is a read replica: all transactions are read-only.
     fn is_standby(&self) -> bool {
         false
@@ -557,9 +562,10 @@ pub trait Store: Send + Sync {
     /// Writes one row at once and for good, outside any transaction (sequence reservations). Answers its
     /// commit LSN; a later commit is durable only after it.
     fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn>;
-    /// The newest committed value, outside any snapshot.
+    /// The newest committed value, outside any snapshot. Waits until the commit that wrote it is visible.
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
-    /// The newest committed last row of a permanent tree (its greatest key), for row id counters.
+    /// The newest committed last row of a permanent tree (its greatest key), for row id counters. Waits as
+    /// [`Store::get_newest`] does.
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
     /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
     fn is_freed(&self, tree: TreeId) -> Result<bool>;
@@ -584,6 +590,7 @@ pub trait Store: Send + Sync {
         None
     }
     /// Takes an advisory lock for a session, beside those of its transactions. False only with [`WaitPolicy::Skip`].
+    /// With any policy, it then waits until the commit of the lock's last holder is visible. After an error the lock is not held.
     fn lock_for_session(
         &self,
         session: &Interrupt,
@@ -594,7 +601,10 @@ pub trait Store: Send + Sync {
     /// Gives it back.
     fn unlock_for_session(&self, session: &Interrupt, key: AdvisoryKey, exclusive: bool);
     /// The locks of all sessions. Row locks only where a transaction waits for them: there may be millions of others.
-    fn locks(&self) -> Vec<LockStatus>;
+    ///
+    /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
+    /// that session's later snapshots include all commits so far.
+    fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
     /// The page reads of the calling thread since it began. Only differences between two calls on one thread have a meaning.
     fn page_reads(&self) -> PageReads {
         PageReads::default()

@@ -192,6 +192,10 @@ impl Store for MemoryStore {
         self.shared.committed().lsn
     }
 
+    fn wait_visible(&self, lsn: Lsn) -> std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+        self.wait_durable(lsn)
+    }
+
     fn wait_durable(&self, lsn: Lsn) -> std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>> {
         let durable = self.durable_lsn();
         Box::pin(std::future::ready(if lsn <= durable {
@@ -257,7 +261,7 @@ impl Store for MemoryStore {
         self.shared.locks.release(session_owner(session), &LockName::Advisory(key), LockMode::Advisory { exclusive });
     }
 
-    fn locks(&self) -> Vec<LockStatus> {
+    fn locks(&self, _reader: Option<&Interrupt>) -> Vec<LockStatus> {
         self.shared.locks.status()
     }
 }

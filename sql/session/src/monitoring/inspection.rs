@@ -116,7 +116,7 @@ impl Server {
         databases.sort_unstable();
         databases.dedup();
         let catalogs = databases.iter().map(|oid| self.catalogs.committed(*oid)).collect::<Result<Vec<_>>>()?;
-        let named = self.store.locks().into_iter().map(|lock| {
+        let named = self.store.locks(None).into_iter().map(|lock| {
             let entry = lock_entry(&lock, &catalogs);
             let catalog = catalogs.iter().find(|catalog| Some(catalog.database_oid()) == entry.database);
             let object = match (catalog.zip(entry.relation), entry.object) {

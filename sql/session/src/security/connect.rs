@@ -214,7 +214,6 @@ impl Server {
             portals: Default::default(),
             copy_in: None,
             commit_lsn: None,
-            seen_lsn: None,
             deferrable: None,
             allowance: u32::MAX,
             restart: Default::default(),

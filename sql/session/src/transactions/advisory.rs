@@ -95,7 +95,7 @@ impl SessionContext {
 
     /// Processes that a session waits for.
     pub(crate) fn blockers_of(&self, process: i32) -> Vec<Datum> {
-        let locks = self.server.store.locks();
+        let locks = self.server.store.locks(Some(&self.interrupt));
         let waits = locks.iter().find(|lock| !lock.granted && i64::from(lock.process) == i64::from(process));
         waits.iter().flat_map(|lock| &lock.blocked_by).map(|blocker| Datum::Int4(blocker.cast_signed())).collect()
     }
@@ -108,7 +108,7 @@ impl SessionContext {
             catalogs.push(self.server.catalogs.committed(database.oid)?);
         }
         // The lock that stands for new tables has no OID, and no counterpart in PostgreSQL.
-        let mut locks = self.server.store.locks();
+        let mut locks = self.server.store.locks(Some(&self.interrupt));
         locks.retain(|lock| !lock.granted || !matches!(lock.target, LockTarget::Table(key) if key as u32 == 0));
         Ok(locks.iter().map(|lock| lock_entry(lock, &catalogs)).collect())
     }

@@ -173,10 +173,6 @@ impl Session {
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
         }
-        if let Some(seen) = self.seen_lsn.take().filter(|seen| *seen > self.context.server.store.visible_lsn()) {
-            // A commit whose outcome is unknown is no error of this transaction.
-            _ = self.context.server.store.block_until_durable(seen);
-        }
         let lag_ms = if max_lag_ms > 0 { self.context.server.store.lag().as_millis() } else { 0 };
         if lag_ms > u128::from(max_lag_ms) {
             let message = format!("this replica is {lag_ms} ms behind the primary");
@@ -402,9 +398,6 @@ impl Session {
         }
         let owed_steps = self.context.take_owed_steps();
         let committed = open.runner.transaction.commit();
-        if committed.is_err() {
-            self.seen_lsn = open.runner.transaction.undurable_dependency();
-        }
         let changes =
             self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(alluvium_storage::Lsn(0))));
         let awaited = committed?.filter(|lsn| !is_asynchronous || *lsn > self.context.server.store.visible_lsn());
@@ -426,7 +419,6 @@ impl Session {
         self.end_portals();
         if let Some(open) = open {
             open.runner.transaction.rollback();
-            self.seen_lsn = open.runner.transaction.undurable_dependency();
         }
         self.context.take_owed_steps();
         self.context.end_transaction(None);
@@ -481,7 +473,6 @@ impl Session {
                 self.end_portals();
                 self.context.end_exports();
                 open.runner.transaction.rollback();
-                self.seen_lsn = open.runner.transaction.undurable_dependency();
                 self.block = Block::Failed(None);
             }
             Block::Explicit(open) => {
@@ -554,7 +545,7 @@ impl Session {
             Ok(())
         };
         unstarted.into_iter().for_each(|(name, portal)| self.portals.insert(name, portal));
-        // The next snapshot must hold the commit.
+        // As in PostgreSQL, the procedure goes on only when its commit is durable.
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
         self.context.server.pass_on_notifications();
         // An exception handler may go on after a failed commit.

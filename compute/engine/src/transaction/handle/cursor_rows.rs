@@ -3,8 +3,6 @@
 //! The moves of other transactions are followed first, then the transaction's own. They cannot alternate, since a transaction
 //! keeps the locks of both keys of a move.
 
-use std::sync::atomic::Ordering;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
 use alluvium_storage::row::RowVersion;
@@ -13,8 +11,9 @@ use bytes::Bytes;
 
 use super::EngineTransaction;
 use super::row_locks::too_many_moves;
+use crate::sequencer::Since;
 use crate::transaction::moved_rows::Location;
-use crate::transaction::read::{self, Since};
+use crate::transaction::read;
 
 impl EngineTransaction {
     /// [`Transaction::find_cursor_row`].
@@ -48,8 +47,8 @@ impl EngineTransaction {
 
     /// Locks the row that `snapshot` shows at `key` where commits have left it. Each further round needs another such commit.
     fn lock_committed_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn, mode: RowLockMode) -> Result<Option<Bytes>> {
-        let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
-        let position = self.shared.state.lock().locks.row_position();
+        let locate = || self.dependencies.accept(self.engine.moved_rows.locate(tree, key, snapshot));
+        let before = self.row_locks_mark(&self.shared.state.lock());
         loop {
             self.shared.interrupt.check()?;
             let location = locate();
@@ -57,22 +56,19 @@ impl EngineTransaction {
                 Location::Same | Location::Unknown => Bytes::copy_from_slice(key),
                 Location::Moved(to) => to.clone(),
                 Location::OtherTree => return Err(super::row_locks::moved_to_other_partition()),
-                Location::Replaced => {
-                    // The deletion may not be durable yet.
-                    self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);
-                    return Ok(None);
-                }
+                Location::Replaced => return Ok(None),
             };
             if self.acquire_row_if(tree, &present, mode, WaitPolicy::Block, || locate() == location)?.is_none() {
                 continue;
             }
             let is_lost = location == Location::Unknown
-                && !matches!(read::changed_since(&self.engine.sequencer, tree, key, snapshot)?, Since::Unchanged);
+                && self.dependencies.accept(self.engine.sequencer.changed_since(tree, key, snapshot)?)
+                    != Since::Unchanged;
             if is_lost {
                 return Err(too_many_moves());
             }
             if self.is_replaced(tree, key, snapshot, &present)? {
-                self.release_deleted_row(position);
+                self.release_deleted_row(before, WaitPolicy::Block);
                 return Ok(None);
             }
             return Ok(Some(present));
@@ -84,6 +80,6 @@ impl EngineTransaction {
         let origin =
             |row: Option<Bytes>| row.and_then(|row| RowVersion::split(&row).ok().map(|(_, version)| version.origin));
         let then = origin(read::get_at(&self.engine.cache, tree, key, snapshot)?);
-        Ok(then.is_some() && then != origin(read::get_newest(&self.engine.sequencer, tree, present)?))
+        Ok(then.is_some() && then != origin(self.dependencies.accept(self.engine.sequencer.get_newest(tree, present)?)))
     }
 }

@@ -6,6 +6,7 @@ mod row_locks;
 mod serializable;
 mod statement;
 pub(super) mod suspension;
+mod table_locks;
 mod temporary;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,13 +29,14 @@ use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::overlay::reservations::Reservations;
 use super::own_trees::{OwnTree, Trees, TreesMark};
-use super::state::{Shared, State};
+use super::state::{SavepointMark, Shared, State};
 use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
 use super::{large, read};
+use crate::dependency::{Dependencies, Handover, Observed};
 use crate::engine::Engine;
 use crate::feed::Captured;
-use crate::lock::{Acquired, LockModes, LockName, OwnerId};
+use crate::lock::{LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
 use crate::serializable::Participant;
@@ -54,10 +56,8 @@ pub(crate) struct EngineTransaction {
     owner: OwnerId,
     /// The registration of one open statement, or of the last one. Statements beside it have their own.
     snapshot: Snapshot,
-    /// Commits up to here may have given back locks that this transaction has got, or be in one of its snapshots.
-    builds_on: AtomicU64,
-    /// Whether it has taken a lock other than a plain query's.
-    may_read_undurable: AtomicBool,
+    /// The commits that the transaction has learnt of beyond its snapshots.
+    dependencies: Dependencies,
     /// Its last snapshot that other transactions could not see yet, or 0.
     undurable_snapshot: AtomicU64,
     /// The LSN that the newest statement's snapshot must hold, which is taken at its first read; 0: it has been taken.
@@ -97,8 +97,7 @@ impl EngineTransaction {
             is_asynchronous: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
-            builds_on: AtomicU64::new(0),
-            may_read_undurable: AtomicBool::new(false),
+            dependencies: Dependencies::new(interrupt.clone()),
             undurable_snapshot: AtomicU64::new(0),
             unsettled: AtomicU64::new(0),
             serializable: (options.isolation == IsolationLevel::Serializable)
@@ -108,36 +107,10 @@ impl EngineTransaction {
         })
     }
 
-    /// A lock was granted.
-    fn build_on(&self, name: LockName, modes: LockModes) {
-        if !name.is_table() || modes != LockModes::of(TableLockMode::AccessShare) {
-            self.may_read_undurable.store(true, Ordering::Relaxed);
-        }
-        let released = self.engine.locks.commit_lsns.released_at(name, modes);
-        if released.0 > self.builds_on.load(Ordering::Relaxed) {
-            self.builds_on.fetch_max(released.0, Ordering::AcqRel);
-        }
-    }
-
-    /// Makes a granted table lock the transaction's, unless that has ended while it waited.
+    /// The commit on which the next holders depend, for locks that the transaction releases now.
     #[inline]
-    fn keep_table_lock(&self, table: u64, modes: LockModes) -> Result<bool> {
-        let name = LockName::table(table);
-        self.build_on(name, modes);
-        let mut state = self.shared.state.lock();
-        if state.finished {
-            drop(state);
-            self.engine.locks.release(self.owner, [name]);
-            return Err(over());
-        }
-        state.locks.add_table(table, modes);
-        Ok(true)
-    }
-
-    /// The LSN that this transaction depends on, if it is not durable yet.
-    fn undurable(&self) -> Option<Lsn> {
-        let lsn = Lsn(self.builds_on.load(Ordering::Acquire));
-        (lsn > self.engine.positions.durable()).then_some(lsn)
+    fn handover(&self) -> Handover {
+        self.dependencies.handover(&self.engine.positions)
     }
 
     fn check_writable(&self) -> Result<()> {
@@ -198,13 +171,15 @@ impl EngineTransaction {
         state.statements.end_from(0);
         state.overlay.clear();
         self.publish_moves(state, committed);
-        state.locks.finish(&self.engine.locks, committed.max(self.undurable()));
+        let handover = self.dependencies.finish(committed, &self.engine.positions);
+        state.locks.finish(&self.engine.locks, handover);
     }
 
     fn abort(&self, state: &mut State) {
         if state.finished {
             return;
         }
+        self.depend_on_cause_of_failure();
         self.finish(state, None);
         state.trees.dropped.clear();
         self.engine.reclaim_later(state.trees.abandon_adopted(0));
@@ -356,10 +331,6 @@ impl Transaction for EngineTransaction {
         Ok(lsn)
     }
 
-    fn undurable_dependency(&self) -> Option<Lsn> {
-        self.undurable()
-    }
-
     fn options(&self) -> TransactionOptions {
         let read_only = self.options.read_only || self.read_only.load(Ordering::Acquire);
         TransactionOptions { read_only, ..self.options }
@@ -403,8 +374,8 @@ impl Transaction for EngineTransaction {
     fn savepoint(&self) -> SavepointId {
         let mut state = self.shared.state.lock();
         let id = state.overlay.savepoint();
-        let mark = state.mark();
-        state.savepoint_marks.push((id, mark));
+        let mark = SavepointMark { id, trees: state.mark(), under_locks: self.dependencies.under_locks() };
+        state.savepoint_marks.push(mark);
         state.locks.savepoint(id);
         id
     }
@@ -412,12 +383,14 @@ impl Transaction for EngineTransaction {
     fn rollback_to(&self, savepoint: SavepointId) {
         let mut state = self.shared.state.lock();
         self.leave_gate(&mut state);
-        let Some(position) = state.savepoint_marks.iter().rposition(|(id, _)| *id == savepoint) else { return };
+        let Some(position) = state.savepoint_marks.iter().rposition(|mark| mark.id == savepoint) else { return };
         state.savepoint_marks.truncate(position + 1);
-        let mark = state.savepoint_marks[position].1;
+        let mark = state.savepoint_marks[position];
         if !state.finished {
-            self.undo(&mut state, savepoint.0, mark);
-            state.locks.rollback_to(&self.engine.locks, savepoint, self.undurable());
+            self.undo(&mut state, savepoint.0, mark.trees);
+            self.depend_on_cause_of_failure();
+            self.dependencies.end_exception(mark.under_locks);
+            state.locks.rollback_to(&self.engine.locks, savepoint, self.handover());
         }
     }
 
@@ -438,7 +411,7 @@ impl Transaction for EngineTransaction {
             Some(None) => Ok(None),
             Some(Some(at)) => read::get_at(&self.engine.cache, tree, key, at),
             None => {
-                let found = read::get_newest(&self.engine.sequencer, tree, key)?;
+                let found = self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?);
                 if let Some(participant) = self.serializable.as_ref().filter(|_| found.is_some()) {
                     self.note_existing(participant, tree, key)?;
                 }
@@ -489,22 +462,24 @@ impl Transaction for EngineTransaction {
         /// A savepoint of the locks alone, later than all others.
         const PROBE: SavepointId = SavepointId(!0);
         self.shared.state.lock().locks.savepoint(PROBE);
+        let under_earlier_locks = self.dependencies.under_locks();
         let keeps = probe();
         let mut state = self.shared.state.lock();
         if !matches!(keeps, Ok(true)) && !state.finished {
-            state.locks.rollback_to(&self.engine.locks, PROBE, self.undurable());
+            // If the probe's locks have brought no later commit, the exception rests on locks that the transaction keeps.
+            if self.dependencies.under_locks() > under_earlier_locks {
+                self.dependencies.end_exception(under_earlier_locks);
+            }
+            state.locks.rollback_to(&self.engine.locks, PROBE, self.handover());
         }
         state.locks.release_savepoint(PROBE);
         keeps
     }
 
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        let (name, modes) = (LockName::row(tree, key), LockModes::of_row(RowLockMode::Exclusive));
-        if self.engine.locks.acquire(self.owner, name, modes, WaitPolicy::Block, &self.shared.interrupt)?
-            != Acquired::Already
-        {
-            self.engine.locks.give_back(self.owner, name, modes);
-        }
+        let name = LockName::row(tree, key);
+        let modes = LockModes::of_row(RowLockMode::Exclusive);
+        self.dependencies.accept(self.engine.locks.wait_until_free(self.owner, name, modes, &self.shared.interrupt)?);
         Ok(())
     }
 
@@ -515,7 +490,8 @@ impl Transaction for EngineTransaction {
             if state.finished {
                 return Err(over());
             }
-            let Some(rival) = state.locks.reservations(&self.engine).try_add(request)? else { return Ok(()) };
+            let rival = state.locks.reservations(&self.engine).try_add(request, &self.engine.positions)?;
+            let Some(rival) = self.dependencies.accept(rival) else { return Ok(()) };
             drop(state);
             self.wait_for_key(request.tree, &rival)?;
         }
@@ -526,57 +502,18 @@ impl Transaction for EngineTransaction {
     }
 
     fn lock_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool> {
-        if let Some(standby) = &self.engine.standby {
-            let mut state = self.shared.state.lock();
-            if state.finished {
-                return Err(over());
-            }
-            state.gate_pass.get_or_insert_with(|| standby.gate.enter());
-            return Ok(true);
-        }
-        if self.engine.writer_gate.is_closed()
-            && mode != TableLockMode::AccessShare
-            && wait == WaitPolicy::Block
-            && !self.shared.interrupt.suspension.has_request()
-        {
-            let written = self.shared.state.lock().locks.written_tables();
-            self.engine.writer_gate.pass(table, &written)?;
-        }
-        let modes = LockModes::of(mode);
-        {
-            let mut state = self.shared.state.lock();
-            if state.finished {
-                return Err(over());
-            }
-            if state.locks.has_table(table, modes) {
-                return Ok(true);
-            }
-            // A lock that was granted during a suspension is claimed in the lock table.
-            if !self.shared.interrupt.suspension.has_request()
-                && self.engine.locks.acquire_weak(self.owner, table, modes)
-            {
-                self.build_on(LockName::table(table), modes);
-                state.locks.add_table(table, modes);
-                return Ok(true);
-            }
-        }
-        let name = LockName::table(table);
-        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
-        if acquired == Acquired::Skipped {
-            return Ok(false);
-        }
-        self.keep_table_lock(table, modes)
+        self.acquire_table(table, mode, wait)
     }
 
     fn lock_table_within(&self, table: u64, mode: TableLockMode, patience_ms: u64) -> Result<bool> {
-        let (name, modes, patience) = (LockName::table(table), LockModes::of(mode), Duration::from_millis(patience_ms));
-        let is_granted = self.engine.locks.acquire_within(self.owner, name, modes, patience, &self.shared.interrupt)?;
-        Ok(is_granted && self.keep_table_lock(table, modes)?)
+        self.acquire_table_within(table, mode, Duration::from_millis(patience_ms))
     }
 
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()> {
-        let (name, modes) = (LockName::table(table), LockModes::of(mode));
-        self.engine.locks.wait_for_holders(self.owner, name, modes, &self.shared.interrupt)
+        let name = LockName::table(table);
+        let gone = self.engine.locks.wait_for_lockers(self.owner, name, LockModes::of(mode), &self.shared.interrupt)?;
+        self.dependencies.accept(gone);
+        Ok(())
     }
 
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
@@ -604,7 +541,7 @@ impl Transaction for EngineTransaction {
                 }
             }
         }
-        read::none_stands(&self.engine.sequencer, tree, keys)
+        Ok(self.dependencies.accept(self.engine.sequencer.none_stands(tree, keys)?))
     }
 
     fn create_tree(&self) -> Result<TreeId> {
@@ -744,8 +681,8 @@ impl Transaction for EngineTransaction {
         {
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
-            // What it was shown under locks must last, too.
-            return Ok(self.undurable());
+            // The commits that it has seen must last, too.
+            return Ok(self.handover().lsn());
         }
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
@@ -755,20 +692,20 @@ impl Transaction for EngineTransaction {
             self.engine.reclaim_later(reclaim);
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
-            return Ok(self.undurable());
+            return Ok(self.handover().lsn());
         }
         let outcome = self.commit_assembled(&commit);
         if outcome.is_ok() {
             self.engine.write_counts.note(&commit);
             self.engine.write_counts.add(&loaded);
+        } else if outcome.as_ref().is_err_and(|error| error.state() == SqlState::SERIALIZATION_FAILURE) {
+            // The sequencer has refused it because of other commits, and does not tell which.
+            self.dependencies.accept(Observed::read((), self.engine.positions.applied()));
         }
         self.finish(&mut state, outcome.as_ref().ok().copied());
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();
-        if self.serializable.is_some() {
-            self.end_serializable(&outcome);
-        }
         match outcome {
             Ok(lsn) => {
                 self.engine.reclaim_later(reclaim);

@@ -1,7 +1,5 @@
 //! Row locks of a transaction, and the state of a row once its lock is held.
 
-use std::sync::atomic::Ordering;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
 use alluvium_storage::{Lsn, TreeId};
@@ -9,13 +7,21 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::{EngineTransaction, State, over};
-use crate::lock::{Acquired, LockModes, LockName};
+use crate::lock::{Acquired, Grant, LockModes, LockName};
+use crate::sequencer::Since;
 use crate::serializable::Span;
 use crate::transaction::moved_rows::Location;
-use crate::transaction::read::{self, Since};
+use crate::transaction::read;
 
 /// Row locks taken before the transaction is told of them.
 const LOCKS_AT_A_TIME: usize = 64;
+
+/// A transaction's row locks, and the commit that its locks had brought, before it locks another row.
+#[derive(Clone, Copy)]
+pub(super) struct RowLocksMark {
+    position: u64,
+    under_locks: Lsn,
+}
 
 impl EngineTransaction {
     /// Locks a row for a statement. `None`: `is_wanted` was false after the wait, and a new lock was released again.
@@ -72,17 +78,31 @@ impl EngineTransaction {
         is_wanted: impl FnOnce() -> bool,
     ) -> Result<Option<bool>> {
         let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
-        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        let under_earlier_locks = self.dependencies.under_locks();
+        let acquired = self.request_lock(name, modes, wait)?;
         if acquired == Acquired::New && !is_wanted() {
-            self.engine.locks.release(self.owner, [name]);
+            self.dependencies.end_exception(under_earlier_locks);
+            self.release_new_lock(name, modes);
             return Ok(None);
         }
         self.keep_lock(name, modes, acquired).map(Some)
     }
 
+    /// Asks the lock table for a lock. If it is granted, the transaction depends on the commit of its last holder.
+    #[inline]
+    pub(super) fn request_lock(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<Acquired> {
+        let acquired = self.engine.locks.lock(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        Ok(self.dependencies.accept(acquired))
+    }
+
+    /// Releases a lock that has just been granted, and that has not become the transaction's.
+    fn release_new_lock(&self, name: LockName, modes: LockModes) {
+        self.engine.locks.unlock(self.owner, Grant { name, modes, before: LockModes::NONE }, self.handover());
+    }
+
     /// Compares a locked row with a snapshot. `is_bound`: any later version is a conflict.
     fn locked_row(&self, tree: TreeId, key: &[u8], snapshot: Lsn, is_bound: bool) -> Result<LockedRow> {
-        let changed = match read::changed_since(&self.engine.sequencer, tree, key, snapshot)? {
+        let changed = match self.dependencies.accept(self.engine.sequencer.changed_since(tree, key, snapshot)?) {
             Since::Unchanged => return Ok(LockedRow::Unchanged),
             Since::Deleted => LockedRow::Deleted,
             Since::Changed(value) => LockedRow::Changed(value),
@@ -103,22 +123,18 @@ impl EngineTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        let (snapshot, position) = {
+        let (snapshot, before) = {
             let state = self.shared.state.lock();
-            (state.statements.get(id)?.snapshot, state.locks.row_position())
+            (state.statements.get(id)?.snapshot, self.row_locks_mark(&state))
         };
-        let locate = || self.engine.moved_rows.locate(tree, key, snapshot);
+        let locate = || self.dependencies.accept(self.engine.moved_rows.locate(tree, key, snapshot));
         let (location, locked) = loop {
             let location = locate();
             let present: &[u8] = match &location {
                 Location::Same | Location::Unknown => key,
                 Location::Moved(to) => to,
                 Location::OtherTree => return Err(moved_to_other_partition()),
-                Location::Replaced => {
-                    // The deletion may not be durable yet.
-                    self.builds_on.fetch_max(self.engine.positions.applied().0, Ordering::AcqRel);
-                    return Ok(LockedRow::Deleted);
-                }
+                Location::Replaced => return Ok(LockedRow::Deleted),
             };
             match self.lock_row_if(id, tree, present, mode, wait, || locate() == location)? {
                 Some(locked) => break (location, locked),
@@ -137,15 +153,24 @@ impl EngineTransaction {
         };
         let locked = locked.of_origin(origin);
         if matches!(locked, LockedRow::Deleted) {
-            self.release_deleted_row(position);
+            self.release_deleted_row(before, wait);
         }
         Ok(locked)
     }
 
+    /// The point to which [`EngineTransaction::release_deleted_row`] returns.
+    pub(super) fn row_locks_mark(&self, state: &State) -> RowLocksMark {
+        RowLocksMark { position: state.locks.row_position(), under_locks: self.dependencies.under_locks() }
+    }
+
     /// Releases the lock of a row that turned out to be deleted. It would hold up the users of another row with that key.
     #[cold]
-    pub(super) fn release_deleted_row(&self, position: u64) {
-        self.shared.state.lock().locks.release_rows_from(&self.engine.locks, position, None);
+    pub(super) fn release_deleted_row(&self, before: RowLocksMark, wait: WaitPolicy) {
+        // SKIP LOCKED would also have left out the row if its deleter still held the lock, so that answer does not rest on the commit.
+        if wait != WaitPolicy::Skip {
+            self.dependencies.end_exception(before.under_locks);
+        }
+        self.shared.state.lock().locks.release_rows_from(&self.engine.locks, before.position, self.handover());
     }
 
     /// Makes the moves of a commit known. Must precede the release of its locks.
@@ -176,9 +201,7 @@ impl EngineTransaction {
             let mut taken: SmallVec<[(LockName, Acquired); LOCKS_AT_A_TIME]> = SmallVec::new();
             let outcome = keys.iter().try_for_each(|key| {
                 let name = LockName::row(tree, key);
-                let interrupt = &self.shared.interrupt;
-                taken.push((name, self.engine.locks.acquire(self.owner, name, modes, WaitPolicy::Block, interrupt)?));
-                self.build_on(name, modes);
+                taken.push((name, self.request_lock(name, modes, WaitPolicy::Block)?));
                 Ok::<(), SqlError>(())
             });
             self.keep_locks(&taken, modes)?;
@@ -189,7 +212,7 @@ impl EngineTransaction {
 
     /// Takes an advisory lock until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
     pub(super) fn acquire(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<bool> {
-        let acquired = self.engine.locks.acquire(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        let acquired = self.request_lock(name, modes, wait)?;
         self.keep_lock(name, modes, acquired)
     }
 
@@ -198,7 +221,6 @@ impl EngineTransaction {
         if acquired == Acquired::Skipped {
             return Ok(false);
         }
-        self.build_on(name, modes);
         if acquired == Acquired::Already {
             return Ok(true);
         }
@@ -212,7 +234,7 @@ impl EngineTransaction {
         if state.finished {
             drop(state);
             let new = taken.iter().filter(|(_, acquired)| *acquired == Acquired::New);
-            self.engine.locks.release(self.owner, new.map(|(name, _)| *name));
+            new.for_each(|(name, _)| self.release_new_lock(*name, modes));
             return Err(over());
         }
         taken.iter().for_each(|(name, acquired)| state.locks.add(*name, modes, *acquired));

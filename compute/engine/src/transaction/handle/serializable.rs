@@ -166,11 +166,11 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// Follows the commit of a serializable writer, once its locks are released.
-    pub(super) fn end_serializable(&self, outcome: &Result<Lsn>) {
-        // A retry would fail again until its snapshot shows the other commit. The refusal stands however the wait ends.
-        if outcome.as_ref().is_err_and(|error| error.state() == SqlState::SERIALIZATION_FAILURE) {
-            _ = self.engine.block_durable(self.engine.positions.applied());
+    /// Makes a serializable transaction that has failed depend on the commits that caused its failure. Every rollback calls this, and
+    /// a rollback precedes every error message. A retry's snapshot then includes these commits, and does not fail on them again.
+    pub(super) fn depend_on_cause_of_failure(&self) {
+        if let Some(participant) = &self.serializable {
+            self.dependencies.accept(participant.cause_of_failure());
         }
     }
 }

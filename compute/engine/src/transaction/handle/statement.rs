@@ -34,8 +34,8 @@ enum Source {
 }
 
 impl EngineTransaction {
-    /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold what earlier statements
-    /// found under locks. A statement that only writes is spared the seal.
+    /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold the commits that
+    /// its session has seen. A statement that only writes is spared the seal.
     #[inline]
     pub(super) fn settle(&self) -> Result<()> {
         match self.unsettled.load(Ordering::Acquire) {
@@ -55,21 +55,31 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// A snapshot that holds the applied commit at `lsn`. If others cannot see it yet, the transaction's commit waits for all that it shows.
+    /// A snapshot that holds the applied commit at `lsn`. If others cannot see it yet, the transaction depends on all that it shows.
     fn snapshot_holding(&self, lsn: Lsn) -> Result<Lsn> {
-        let known = self.engine.positions.visible().max(Lsn(self.undurable_snapshot.load(Ordering::Acquire)));
+        let positions = &self.engine.positions;
+        let visible = positions.visible();
+        let known = visible.max(Lsn(self.undurable_snapshot.load(Ordering::Acquire)));
         if lsn <= known {
             return Ok(known);
         }
-        if self.may_read_undurable.load(Ordering::Relaxed)
+        // Only the next holder of a lock reads an undurable snapshot. A wait would let a hot row take one commit for each round trip.
+        if self.dependencies.under_locks() > visible
             && let Some(sealed) = self.engine.sequencer.seal(lsn)
         {
-            self.builds_on.fetch_max(sealed.0, Ordering::AcqRel);
+            let sealed = self.dependencies.accept(sealed);
             self.undurable_snapshot.store(sealed.0, Ordering::Release);
             return Ok(sealed);
         }
-        self.engine.block_durable(lsn)?;
-        Ok(self.engine.positions.visible())
+        if let Err(error) = self.engine.block_visible(lsn) {
+            self.shared.interrupt.check()?;
+            // The log has not confirmed the commit. If the client has been told so, and nothing rests on the commit any more, the
+            // session goes on without it. So a session can still read while the log is full.
+            if self.dependencies.rests_on_invisible_commit(positions) {
+                return Err(error);
+            }
+        }
+        Ok(positions.visible())
     }
 
     /// Keeps history from `lsn` on until the transaction ends.
@@ -160,11 +170,12 @@ impl Statements for EngineTransaction {
         }
         let read_committed = self.options.isolation.is_by_statement();
         // A transaction's snapshot outlives its first statement, which may read nothing.
+        let floor = self.dependencies.snapshot_floor();
         if !read_committed
-            && let Some(lsn) = self.undurable()
+            && floor > self.engine.positions.visible()
             && self.shared.state.lock().transaction_snapshot.is_none()
         {
-            let snapshot = self.snapshot_holding(lsn)?;
+            let snapshot = self.snapshot_holding(floor)?;
             self.snapshot.set(snapshot);
             self.shared.state.lock().transaction_snapshot = Some(snapshot);
         }
@@ -188,9 +199,8 @@ impl Statements for EngineTransaction {
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
         }
         // Compared with the snapshot itself: the visible LSN may have risen since it was read.
-        let builds_on = self.builds_on.load(Ordering::Acquire);
-        if read_committed && !at_newest && builds_on > snapshot.0 {
-            self.unsettled.store(builds_on, Ordering::Release);
+        if read_committed && !at_newest && floor > snapshot {
+            self.unsettled.store(floor.0, Ordering::Release);
         }
         if let Some(participant) = &self.serializable
             && let Some(snapshot) = state.transaction_snapshot

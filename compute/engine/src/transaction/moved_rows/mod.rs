@@ -21,6 +21,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 
 use self::spilled::SpilledMoves;
+use crate::dependency::Observed;
 
 /// Memory for the moves of one transaction.
 const TRANSACTION_LIMIT_BYTES: usize = 4 << 20;
@@ -253,11 +254,16 @@ impl MovedRows {
 
     /// Follows the row that `snapshot` shows at `key`. The answer is stable only under the lock of the key that it names.
     #[inline]
-    pub(super) fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Location {
+    pub(super) fn locate(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Observed<Location> {
         if self.last_lsn.load(Ordering::Acquire) <= snapshot.0 {
-            return Location::Same;
+            return Observed::read(Location::Same, Lsn::ZERO);
         }
-        self.history.lock().locate(tree, key, snapshot).unwrap_or_else(|error| unreadable(&error))
+        let history = self.history.lock();
+        let location = history.locate(tree, key, snapshot).unwrap_or_else(|error| unreadable(&error));
+        // The LSN changes only under the history's mutex, so it covers every move that was followed.
+        let last_move = Lsn(self.last_lsn.load(Ordering::Acquire));
+        let rests_on = if location == Location::Same { Lsn::ZERO } else { last_move };
+        Observed::read(location, rests_on)
     }
 }
 

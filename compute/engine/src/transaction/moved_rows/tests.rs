@@ -3,12 +3,17 @@
 use alluvium_storage::PageNo;
 
 use super::*;
+use crate::dependency::Dependencies;
 
 const TREE: TreeId = TreeId(PageNo(7));
 
 /// About 250 moves of such keys fill a transaction's memory.
 fn key(number: u64) -> Bytes {
     number.to_be_bytes().repeat(1024).into()
+}
+
+fn locate(rows: &MovedRows, number: u64, snapshot: Lsn) -> Location {
+    Dependencies::new(Arc::default()).accept(rows.locate(TREE, &key(number), snapshot))
 }
 
 #[test]
@@ -23,9 +28,9 @@ fn spilled_moves_are_followed_unless_rolled_back() {
     assert_eq!(moves.spilled.len(), 1);
     assert_eq!(moves.locate(TREE, &key(99), CursorMark::default()), Location::Moved(key(2099)));
     rows.publish(moves, Lsn(5), Lsn(1), space);
-    assert_eq!(rows.locate(TREE, &key(99), Lsn(4)), Location::Moved(key(2099)));
-    assert_eq!(rows.locate(TREE, &key(100), Lsn(4)), Location::Same);
-    assert_eq!(rows.locate(TREE, &key(2000), Lsn(4)), Location::Replaced);
+    assert_eq!(locate(&rows, 99, Lsn(4)), Location::Moved(key(2099)));
+    assert_eq!(locate(&rows, 100, Lsn(4)), Location::Same);
+    assert_eq!(locate(&rows, 2000, Lsn(4)), Location::Replaced);
 }
 
 #[test]
@@ -39,7 +44,7 @@ fn many_small_commits_are_followed_if_there_is_a_disk() {
             moves.push(TREE, &key(step), &key(step + 1), || None);
             rows.publish(moves, Lsn(step + 1), Lsn(1), || space.clone());
         }
-        assert_eq!(rows.locate(TREE, &key(5), Lsn(5)), expected);
+        assert_eq!(locate(&rows, 5, Lsn(5)), expected);
     }
 }
 
@@ -57,6 +62,6 @@ fn moves_beyond_the_bounds_are_unknown() {
         moves.spill(&space).expect("room");
         rows.publish(moves, Lsn(step + 1), Lsn(0), || None);
     }
-    assert_eq!(rows.locate(TREE, &key(1), Lsn(0)), Location::Unknown);
-    assert_eq!(rows.locate(TREE, &key(1), Lsn(1)), Location::Moved(key(1001)));
+    assert_eq!(locate(&rows, 1, Lsn(0)), Location::Unknown);
+    assert_eq!(locate(&rows, 1, Lsn(1)), Location::Moved(key(1001)));
 }

@@ -10,11 +10,13 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Reservation, SavepointId, StatementId};
-use alluvium_storage::TreeId;
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::Overlay;
+use crate::dependency::Observed;
 use crate::lock::OwnerId;
+use crate::log::positions::Positions;
 use crate::transaction::Spilling;
 use crate::transaction::writes::Write;
 
@@ -78,13 +80,17 @@ impl Reservations {
     }
 
     /// Enters a value, or returns the [key](Reservations::lock_key) of a conflicting reservation.
-    pub(crate) fn try_add(&mut self, request: &Reservation<'_>) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn try_add(
+        &mut self,
+        request: &Reservation<'_>,
+        positions: &Positions,
+    ) -> Result<Observed<Option<Vec<u8>>>> {
         let mut holders = self.table.stripe(request.tree).lock();
         for (_, other) in
             holders.iter().filter(|(tree, other)| *tree == request.tree && other.owner != self.holder.owner)
         {
             if let Some(value) = other.rival(request)? {
-                return Ok(Some(Self::lock_key(other.owner, &value)));
+                return Ok(Observed::read(Some(Self::lock_key(other.owner, &value)), Lsn::ZERO));
             }
         }
         if !self.trees.contains(&request.tree) {
@@ -96,7 +102,8 @@ impl Reservations {
             values.write_all(request.tree, request.keys.iter().map(|key| (&key[..], Write::Put(value.clone()))));
         // Each savepoint begins a layer.
         values.merge_layers();
-        written.map(|()| None)
+        // A reservation leaves no trace when it ends, so any commit may have held a conflicting one.
+        written.map(|()| Observed::read(None, positions.applied()))
     }
 
     pub(crate) fn savepoint(&self) -> SavepointId {

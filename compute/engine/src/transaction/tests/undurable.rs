@@ -6,8 +6,7 @@ use std::time::Duration;
 use alluvium_base::error::SqlState;
 use alluvium_base::store::{IsolationLevel, Store, TableLockMode, WaitPolicy};
 use alluvium_base::testing::Sequential;
-use alluvium_logstore::client::LogError;
-use alluvium_storage::{BranchId, Epoch, Lsn, TreeId};
+use alluvium_storage::{Lsn, TreeId};
 
 use super::{World, put, text};
 use crate::testing::Fault;
@@ -66,9 +65,7 @@ fn a_hot_row_takes_many_commits_in_one_round_trip() {
 fn a_reader_of_a_lost_commit_does_not_commit() {
     let (world, tree) = counter(256);
     // A real change of the epoch could be noticed before the commit.
-    let fenced =
-        LogError::Fenced { branch: BranchId(1), epoch: Epoch(1), current: Epoch(2), end_lsn: world.log.end_lsn() };
-    world.log.fail_next([Fault::Refused(fenced)]);
+    world.log.fail_next([Fault::Fenced]);
     increment(&locking(&world, tree), tree);
     let holder = locking(&world, tree);
     assert_eq!(read(&holder, tree), 1);
@@ -87,6 +84,34 @@ fn a_snapshot_leaves_its_transaction_only_when_it_is_durable() {
             assert_eq!(if exports { holder.retain_snapshot() } else { statement.snapshot_lsn() }, Ok(lsn));
         });
     }
+}
+
+/// The two larger commits have more keys than are noted one by one.
+#[test]
+fn a_read_of_the_newest_value_depends_on_its_commit_without_any_lock() {
+    for keys in [1, 1_024, 1_025, 20_000] {
+        let world = World::new(2048);
+        let tree = world.tree();
+        let other_tree = world.tree();
+        let writer = world.begin();
+        (0..keys).for_each(|key| put(&writer, tree, &key.to_string(), "new"));
+        let reader = world.begin();
+        let dependencies = &reader.interrupt().dependencies;
+        let lsn = writer.commit().expect("commit").expect("wrote");
+
+        assert_eq!(reader.get_latest(other_tree, b"0"), Ok(None));
+        assert!(dependencies.required() < lsn, "{keys} keys: the read of another tree depends on the commit");
+        assert_eq!(text(reader.get_latest(tree, b"0").expect("get")), Some("new".into()));
+        assert_eq!((dependencies.required(), dependencies.snapshot_floor()), (lsn, lsn), "{keys} keys");
+    }
+}
+
+#[test]
+fn a_read_outside_a_transaction_waits_for_the_commit_that_it_finds() {
+    let (world, tree) = counter(256);
+    increment(&world.begin(), tree);
+    assert_eq!(world.compute.get_newest(tree, b"other"), Ok(None));
+    waits_for_log(&world, || assert_eq!(text(world.compute.get_newest(tree, b"n").expect("get")), Some("1".into())));
 }
 
 #[test]

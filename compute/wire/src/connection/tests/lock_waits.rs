@@ -49,7 +49,7 @@ async fn a_second_attempt_has_the_same_snapshot_and_repeats_nothing() {
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected, "{statement}");
         waiter.check("ROLLBACK", "ROLLBACK").await;
-        assert!(server.store.locks().is_empty(), "{statement}");
+        assert!(server.store.locks(None).is_empty(), "{statement}");
     }
     waiter.check("SELECT nextval('s')", "3 SELECT 1").await;
 }
@@ -70,7 +70,7 @@ async fn cancels_timeouts_disconnects_and_deadlocks_end_a_wait() {
     waiter.check(first, WAITING).await;
     waiter.interrupt.raise(InterruptReason::UserCancel);
     assert_eq!(waiter.answer().await, "57014");
-    assert!(server.store.locks().iter().all(|lock| lock.granted));
+    assert!(server.store.locks(None).iter().all(|lock| lock.granted));
 
     waiter.check(&format!("BEGIN; SET deadlock_timeout = '500ms'; {second}"), "UPDATE 1").await;
     holder.check(second, WAITING).await;
@@ -142,7 +142,7 @@ async fn ddl_and_copy_are_suspended_at_their_first_lock() {
         waiter.check(statement, WAITING).await;
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected, "{statement}");
-        assert!(server.store.locks().is_empty(), "{statement}");
+        assert!(server.store.locks(None).is_empty(), "{statement}");
     }
 }
 

@@ -113,7 +113,7 @@ impl AutoAnalyzer {
     /// Cancels the sampling of a table if it takes too long, or holds up a session. To be called often while a round runs.
     pub fn supervise(&self) {
         let Some((since_us, interrupt)) = self.sampling.lock().clone() else { return };
-        let is_blocking = || self.server.store.locks().iter().any(|lock| lock.blocked_by.contains(&PROCESS));
+        let is_blocking = || self.server.store.locks(None).iter().any(|lock| lock.blocked_by.contains(&PROCESS));
         if (self.server.clock)() - since_us > TABLE_TIMEOUT_US || is_blocking() {
             // A function could catch a cancellation.
             interrupt.raise(InterruptReason::Shutdown);

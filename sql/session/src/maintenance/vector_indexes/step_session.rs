@@ -53,7 +53,7 @@ impl StepSessions {
         let now_us = (server.clock)();
         let is_beyond_grace = |watched: &Watched| now_us - watched.since_us > GRACE_US;
         let may_block = self.0.lock().values().any(is_beyond_grace);
-        let locks = if may_block { server.store.locks() } else { Vec::new() };
+        let locks = if may_block { server.store.locks(None) } else { Vec::new() };
         for (process, watched) in self.0.lock().iter_mut() {
             let is_late = now_us - watched.since_us > watched.timeout_us;
             let is_blocking = is_beyond_grace(watched) && locks.iter().any(|lock| lock.blocked_by.contains(process));

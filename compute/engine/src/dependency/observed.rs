@@ -1,0 +1,55 @@
+//! [`Observed`]: a value that was read beyond a snapshot, together with the commit on which it rests.
+
+use alluvium_base::error::Result;
+use alluvium_storage::Lsn;
+
+use crate::engine::Engine;
+use crate::log::positions::Positions;
+
+/// The way in which a reader has learnt of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The reader has read the newest state.
+    Read,
+    /// The reader now holds a lock that the commit has released.
+    Lock,
+}
+
+/// A value that may rest on a commit which is not durable yet. The value can be taken out only in a way that keeps
+/// [the rule](super): by [`Dependencies::accept`](super::Dependencies::accept), or once the commit is visible.
+///
+/// The type has neither `Debug` nor `PartialEq`, because both would reveal the value.
+#[must_use = "the reader must depend on what it has seen"]
+pub(crate) struct Observed<T> {
+    pub(super) value: T,
+    /// The end of the newest commit on which the value may rest. A later LSN costs a needless wait; an earlier one breaks the rule.
+    pub(super) lsn: Lsn,
+    pub(super) source: Source,
+}
+
+impl<T> Observed<T> {
+    /// A value from the newest state, which no commit after `lsn` has influenced. `lsn` must have been applied.
+    #[inline]
+    pub(crate) fn read(value: T, lsn: Lsn) -> Self {
+        Self { value, lsn, source: Source::Read }
+    }
+
+    /// A value that a lock's next holder gets, if the commits up to `lsn` may have released that lock.
+    #[inline]
+    pub(crate) fn under_lock(value: T, lsn: Lsn) -> Self {
+        Self { value, lsn, source: Source::Lock }
+    }
+
+    /// Waits until new snapshots show the commit, and returns the value.
+    ///
+    /// Errors are as for [`Engine::block_visible`].
+    pub(crate) fn wait_until_visible(self, engine: &Engine) -> Result<T> {
+        engine.block_visible(self.lsn)?;
+        Ok(self.value)
+    }
+
+    /// Returns the value if new snapshots show the commit already.
+    pub(crate) fn if_visible(self, positions: &Positions) -> Option<T> {
+        (self.lsn <= positions.visible()).then_some(self.value)
+    }
+}

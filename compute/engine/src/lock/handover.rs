@@ -1,0 +1,120 @@
+//! The ways to take and to release a lock from outside the lock table.
+//!
+//! A commit releases its locks before it is durable. So every release here notes a [`Handover`] under the lock's name, and every grant
+//! returns the commit that was noted there as an [`Observed`] value. The methods that do neither are private to the lock table.
+
+use std::time::Duration;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, TableLockMode, WaitPolicy};
+use alluvium_storage::Lsn;
+
+use super::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
+use crate::dependency::{Handover, Observed};
+
+impl LockTable {
+    /// Takes a lock for `owner`, and waits as the policy and the interrupt's lock_timeout allow.
+    ///
+    /// Errors: 55P03 (NOWAIT, lock_timeout), 57014 (cancel, statement_timeout), 40P01 (deadlock), and
+    /// [`SqlError::suspended`](alluvium_base::error::SqlError::suspended) in place of a wait if the session allows it.
+    #[inline]
+    pub(crate) fn lock(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        policy: WaitPolicy,
+        interrupt: &Interrupt,
+    ) -> Result<Observed<Acquired>> {
+        let acquired = self.acquire(owner, name, modes, policy, interrupt)?;
+        Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
+    }
+
+    /// Takes one mode of a table's lock on the fast path. If the result is false, the caller must use [`LockTable::lock`].
+    #[inline]
+    pub(crate) fn lock_weak(&self, owner: OwnerId, table: u64, mode: LockModes) -> Observed<bool> {
+        let is_granted = self.acquire_weak(owner, table, mode);
+        self.observe_grant(is_granted, is_granted, LockName::table(table), mode)
+    }
+
+    /// Takes a table's lock if that is possible within `patience`. Errors: those of the interrupt.
+    pub(crate) fn lock_within(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        patience: Duration,
+        interrupt: &Interrupt,
+    ) -> Result<Observed<bool>> {
+        let is_granted = self.acquire_within(owner, name, modes, patience, interrupt)?;
+        Ok(self.observe_grant(is_granted, is_granted, name, modes))
+    }
+
+    /// Waits until the present holders of a table's lock no longer conflict with `modes`. It takes no lock, and holds up no other
+    /// request. Errors are as for [`LockTable::lock`].
+    pub(crate) fn wait_for_lockers(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        interrupt: &Interrupt,
+    ) -> Result<Observed<()>> {
+        self.wait_for_holders(owner, name, modes, interrupt)?;
+        Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
+    }
+
+    /// Waits in the queue of a lock until it could be granted, and leaves it as it was. Errors are as for [`LockTable::lock`].
+    pub(crate) fn wait_until_free(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        interrupt: &Interrupt,
+    ) -> Result<Observed<()>> {
+        if self.acquire(owner, name, modes, WaitPolicy::Block, interrupt)? != Acquired::Already {
+            self.give_back(owner, name, modes);
+        }
+        Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
+    }
+
+    /// Attaches to the outcome of a request the last commit that may have released the lock.
+    #[inline]
+    fn observe_grant<T>(&self, outcome: T, is_granted: bool, name: LockName, modes: LockModes) -> Observed<T> {
+        // A refusal tells only that a running transaction has the lock.
+        if !is_granted {
+            return Observed::read(outcome, Lsn::ZERO);
+        }
+        let released = self.commit_lsns.released_at(name, modes);
+        // Every query takes this lock, so it does not count for the exception: a plain query never returns an undurable row.
+        if name.is_table() && modes == LockModes::of(TableLockMode::AccessShare) {
+            return Observed::read(outcome, released);
+        }
+        Observed::under_lock(outcome, released)
+    }
+
+    /// Undoes a grant: its owner keeps only the modes that it had before.
+    #[inline]
+    pub(crate) fn unlock(&self, owner: OwnerId, grant: Grant, handover: Handover) {
+        self.commit_lsns.note_release(grant.name, grant.modes, handover);
+        self.weaken(owner, grant.name, grant.before);
+    }
+
+    /// Releases some modes of an advisory lock, and leaves the owner its other modes.
+    pub(crate) fn unlock_modes(&self, owner: OwnerId, name: LockName, modes: LockModes, handover: Handover) {
+        self.commit_lsns.note_release(name, modes, handover);
+        self.give_back(owner, name, modes);
+    }
+
+    /// Releases some modes of a table's lock, on whichever path they were taken.
+    #[inline]
+    pub(crate) fn unlock_table(&self, owner: OwnerId, table: u64, modes: LockModes, handover: Handover) {
+        self.commit_lsns.note_release(LockName::table(table), modes, handover);
+        self.release_table(owner, table, modes);
+    }
+
+    /// Releases the row locks on disk that were granted from a position on.
+    pub(crate) fn unlock_spilled(&self, spilled: &mut SpilledLocks, position: u64, handover: Handover) {
+        self.commit_lsns.note_release_of_spilled(handover);
+        spilled.release_from(self, position);
+    }
+}

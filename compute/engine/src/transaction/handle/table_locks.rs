@@ -1,0 +1,80 @@
+//! Table locks of a transaction.
+
+use std::time::Duration;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+
+use super::{EngineTransaction, over};
+use crate::lock::{Acquired, LockModes, LockName};
+
+impl EngineTransaction {
+    /// Implements [`Transaction::lock_table`](alluvium_base::store::Transaction::lock_table).
+    #[inline]
+    pub(super) fn acquire_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool> {
+        // A replica has no table locks. Its gate tells whether the catalog has changed before the statement's snapshot.
+        if let Some(standby) = &self.engine.standby {
+            let mut state = self.shared.state.lock();
+            if state.finished {
+                return Err(over());
+            }
+            state.gate_pass.get_or_insert_with(|| standby.gate.enter());
+            return Ok(true);
+        }
+        if self.engine.writer_gate.is_closed()
+            && mode != TableLockMode::AccessShare
+            && wait == WaitPolicy::Block
+            && !self.shared.interrupt.suspension.has_request()
+        {
+            let written = self.shared.state.lock().locks.written_tables();
+            self.engine.writer_gate.pass(table, &written)?;
+        }
+        let modes = LockModes::of(mode);
+        {
+            let mut state = self.shared.state.lock();
+            if state.finished {
+                return Err(over());
+            }
+            if state.locks.has_table(table, modes) {
+                return Ok(true);
+            }
+            // A lock that was granted during a suspension is claimed in the lock table.
+            if !self.shared.interrupt.suspension.has_request()
+                && self.dependencies.accept(self.engine.locks.lock_weak(self.owner, table, modes))
+            {
+                state.locks.add_table(table, modes);
+                return Ok(true);
+            }
+        }
+        if self.request_lock(LockName::table(table), modes, wait)? == Acquired::Skipped {
+            return Ok(false);
+        }
+        self.keep_table_lock(table, modes)?;
+        Ok(true)
+    }
+
+    /// Implements [`Transaction::lock_table_within`](alluvium_base::store::Transaction::lock_table_within).
+    pub(super) fn acquire_table_within(&self, table: u64, mode: TableLockMode, patience: Duration) -> Result<bool> {
+        let name = LockName::table(table);
+        let modes = LockModes::of(mode);
+        let outcome = self.engine.locks.lock_within(self.owner, name, modes, patience, &self.shared.interrupt)?;
+        let is_granted = self.dependencies.accept(outcome);
+        if is_granted {
+            self.keep_table_lock(table, modes)?;
+        }
+        Ok(is_granted)
+    }
+
+    /// Makes a granted table lock the transaction's, unless the transaction has ended while it waited.
+    #[inline]
+    fn keep_table_lock(&self, table: u64, modes: LockModes) -> Result<()> {
+        let mut state = self.shared.state.lock();
+        if state.finished {
+            drop(state);
+            self.engine.locks.unlock_table(self.owner, table, modes, self.handover());
+            return Err(over());
+        }
+        state.locks.add_table(table, modes);
+        Ok(())
+    }
+}
