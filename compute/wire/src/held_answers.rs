@@ -5,6 +5,9 @@
 //!
 //! The notices of a running statement leave the same way. The connection [lends](BufferedResponses::lend) its unwritten output for that
 //! time, because the output must precede them. Without a notice it gets the output back unwritten.
+//!
+//! The connection has no other way to its socket, so this is where the rule for commits that are not durable yet is enforced. The
+//! stream takes no byte while its session [may not answer](SessionContext::may_answer). Held answers have passed that check already.
 
 use std::io;
 use std::pin::Pin;
@@ -12,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use alluvium_base::error::SqlError;
 use alluvium_base::fiber::Mutex;
 use alluvium_session::SessionContext;
 use alluvium_types::text::encoding::Encoding;
@@ -20,7 +24,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::backend;
 use super::limits::OUTPUT_FLUSH_BYTES;
 
-/// The interval at which a release is repeated while the socket is full.
+/// The interval at which a release is repeated while the socket is full, or while notices wait for a commit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// See the module. Writes follow the held answers.
@@ -28,6 +32,9 @@ pub struct BufferedResponses<S>(Arc<Mutex<State<S>>>);
 
 struct State<S> {
     stream: S,
+    session: Arc<SessionContext>,
+    /// The wait of a write that has found that the session may not answer yet.
+    waiting: Option<Pin<Box<dyn Future<Output = Result<(), SqlError>> + Send>>>,
     held: Vec<u8>,
     /// Whether answers have been held since the stream was last flushed.
     is_holding: bool,
@@ -35,8 +42,8 @@ struct State<S> {
     is_retrying: bool,
     /// The waker of the connection's last write that had to wait. The stream keeps only one, so a release polls with this one.
     waker: Waker,
-    /// The session and its client's encoding, while the connection has lent its output.
-    running: Option<(Arc<SessionContext>, Encoding)>,
+    /// The client's encoding, while the connection has lent its output.
+    running: Option<Encoding>,
     /// That output. At other times it is empty, and keeps its allocation.
     lent: Vec<u8>,
 }
@@ -54,32 +61,48 @@ impl<S: AsyncWrite + Unpin> State<S> {
         Poll::Ready(Ok(()))
     }
 
+    /// Resolves when the session may answer. The error wraps the [`SqlError`] of a commit that the log has not confirmed.
+    #[inline]
+    fn poll_may_answer(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.session.may_answer() {
+            // The held answers are older, and need not wait.
+            ready!(self.poll_flush(task))?;
+            let waiting = self.waiting.get_or_insert_with(|| self.session.wait_to_answer());
+            let outcome = ready!(waiting.as_mut().poll(task));
+            self.waiting = None;
+            outcome.map_err(io::Error::other)?;
+        }
+        self.waiting = None;
+        Poll::Ready(Ok(()))
+    }
+
     /// Writes what the socket takes, and returns whether nothing is left to try. The connection's next write meets any error again.
     fn try_release(&mut self) -> bool {
         let waker = self.waker.clone();
         // Notices stay in the session's bounded queue until the socket has taken the earlier ones. So they follow in a second round.
         for _ in 0..2 {
-            self.hold_notices();
+            let must_notices_wait = !self.hold_notices();
             if !self.is_holding {
-                break;
+                return !must_notices_wait;
             }
-            if self.poll_flush(&mut Context::from_waker(&waker)).is_pending() {
+            if self.poll_flush(&mut Context::from_waker(&waker)).is_pending() || must_notices_wait {
                 return false;
             }
         }
         true
     }
 
-    /// Takes over the notices of the running statement behind the lent output, if there is room.
-    fn hold_notices(&mut self) {
-        let Some((session, encoding)) = self.running.as_ref().filter(|_| self.held.len() < OUTPUT_FLUSH_BYTES) else {
-            return;
-        };
-        for notice in session.take_notices() {
+    /// Takes over the notices of the running statement behind the lent output, if there is room. Returns false if they
+    /// must wait for a commit.
+    fn hold_notices(&mut self) -> bool {
+        let Some(encoding) = self.running.filter(|_| self.held.len() < OUTPUT_FLUSH_BYTES) else { return true };
+        let Some(notices) = self.session.take_notices_that_may_leave() else { return false };
+        for notice in notices {
             self.held.append(&mut self.lent);
-            backend::notice(&mut self.held, notice.severity, &notice.fields, *encoding);
+            backend::notice(&mut self.held, notice.severity, &notice.fields, encoding);
             self.is_holding = true;
         }
+        true
     }
 
     /// Passes on the outcome of one of the connection's own writes.
@@ -92,28 +115,38 @@ impl<S: AsyncWrite + Unpin> State<S> {
 }
 
 impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
-    pub fn new(stream: S) -> Self {
-        let (held, lent, waker) = (Vec::new(), Vec::new(), Waker::noop().clone());
-        let state = State { stream, held, is_holding: false, is_retrying: false, waker, running: None, lent };
+    /// Takes over the stream to the client of a session.
+    pub fn new(stream: S, session: Arc<SessionContext>) -> Self {
+        let state = State {
+            stream,
+            session,
+            waiting: None,
+            held: Vec::new(),
+            is_holding: false,
+            is_retrying: false,
+            waker: Waker::noop().clone(),
+            running: None,
+            lent: Vec::new(),
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Takes over finished answers, unless they would exceed the size of a write. Returns whether it has.
+    /// Takes over finished answers, unless they would exceed the size of a write or may not leave yet. Returns whether it has.
     pub fn hold(&self, answers: &mut Vec<u8>) -> bool {
         let mut state = self.0.lock();
-        let has_room = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES;
-        if has_room {
+        let is_taken = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES && state.session.may_answer();
+        if is_taken {
             state.held.append(answers);
             state.is_holding = true;
         }
-        has_room
+        is_taken
     }
 
     /// Takes the output, and from now on sends it with the session's next notice. `output` is left empty.
-    pub fn lend(&self, output: &mut Vec<u8>, session: &Arc<SessionContext>, encoding: Encoding) {
+    pub fn lend(&self, output: &mut Vec<u8>, encoding: Encoding) {
         let mut state = self.0.lock();
         std::mem::swap(&mut state.lent, output);
-        state.running = Some((session.clone(), encoding));
+        state.running = Some(encoding);
     }
 
     /// Ends [`BufferedResponses::lend`]: puts what has not been sent before the new `output`, and returns its length.
@@ -175,6 +208,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for BufferedResponses<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let state = &mut *self.0.lock();
+        let may_answer = state.poll_may_answer(task);
+        ready!(state.polled(may_answer, task))?;
         if state.is_holding {
             // The flush that follows sends both in one write.
             if state.held.len() + bytes.len() < OUTPUT_FLUSH_BYTES {
@@ -202,6 +237,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
 
 #[cfg(test)]
 mod tests {
+    use alluvium_base::testing::MemoryStore;
+    use alluvium_session::{ConnectionRequest, Server};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -209,7 +246,12 @@ mod tests {
     #[tokio::test]
     async fn a_release_goes_on_when_the_socket_is_full_and_keeps_the_order() {
         let (mut client, served) = tokio::io::duplex(4);
-        let mut stream = BufferedResponses::new(served);
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let server = Server::open(Arc::new(MemoryStore::default()), temporary.path().to_owned(), Arc::new(|| 0));
+        let request =
+            ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
+        let session = Arc::new(server.expect("an empty store opens")).connect(request).expect("postgres may connect");
+        let mut stream = BufferedResponses::new(served, session.context().clone());
         assert!(stream.hold(&mut b"first answer".to_vec()) && !stream.hold(&mut vec![0; OUTPUT_FLUSH_BYTES]));
         stream.releaser()();
         let mut first = [0; 10];

@@ -555,6 +555,8 @@ impl SessionContext {
         }
         self.interrupt.suspension.forbid();
         if !self.discards_notices.load(Ordering::Relaxed) {
+            // The exception for the next holder of a lock does not cover notices.
+            self.interrupt.dependencies.require_all();
             self.queue_notice(severity, &notice);
             // The connection then sends what it has for the client, this notice included.
             self.interrupt.announce_wait();
@@ -589,6 +591,17 @@ impl SessionContext {
     pub fn take_notices(&self) -> Vec<Notice> {
         let mut notices = self.notices.lock();
         if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
+    }
+
+    /// [`SessionContext::take_notices`] for a caller that sends them while their statement runs. `None`: there are notices, but they
+    /// [may not leave](SessionContext::may_answer) yet.
+    pub fn take_notices_that_may_leave(&self) -> Option<Vec<Notice>> {
+        // The queue stays locked during the check, so that no notice with a later dependency can join it.
+        let mut notices = self.notices.lock();
+        if notices.0.is_empty() {
+            return Some(Vec::new());
+        }
+        self.may_answer().then(|| std::mem::take(&mut *notices).0)
     }
 }
 

@@ -28,7 +28,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         } else {
             self.session.end_statement_group()?;
         }
-        self.await_commit().await
+        self.await_commit().await?;
+        // A procedure may have seen commits in a transaction that it has rolled back.
+        self.await_dependencies().await
     }
 
     /// Awaits the durability of a commit that the client is about to hear of.

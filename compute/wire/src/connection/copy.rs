@@ -32,25 +32,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Ok(Some(tag)) => {
                 self.mode = Mode::Ready;
                 if !simple {
+                    if let Err(error) = self.await_dependencies().await {
+                        return self.copy_failed(error, simple).await;
+                    }
                     self.complete(&tag);
                     self.session.end_request();
                     return Ok(());
                 }
                 if let Err(error) = self.complete_scripted(&tag).await {
                     self.script.clear();
-                    self.tell_error(&error)?;
-                    self.session.statement_failed();
+                    self.fail_statement(error).await?;
                 }
                 self.run_script().await
             }
-            Err(error) => self.copy_failed(&error, simple),
+            Err(error) => self.copy_failed(error, simple).await,
         }
     }
 
-    pub(super) fn copy_failed(&mut self, error: &SqlError, simple: bool) -> Result<(), End> {
+    pub(super) async fn copy_failed(&mut self, error: SqlError, simple: bool) -> Result<(), End> {
         self.script.clear();
-        self.tell_error(error)?;
-        self.session.statement_failed();
+        self.fail_statement(error).await?;
         if simple {
             self.mode = Mode::Ready;
             self.ready();
@@ -80,7 +81,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         match taken {
             Ok(()) => Ok(()),
-            Err(error) => self.copy_failed(&error, simple),
+            Err(error) => self.copy_failed(error, simple).await,
         }
     }
 
@@ -99,6 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             if let Some(tag) = tag? {
                 backend::copy_done(&mut self.output);
                 self.await_commit().await?;
+                self.await_dependencies().await?;
                 return Ok(tag);
             }
             self.flush_rows().await?;

@@ -43,7 +43,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             match fetched {
                 Fetched::Paused => self.flush_rows().await?,
                 Fetched::Suspended => {
+                    self.await_dependencies_of_portal(false).await?;
                     backend::portal_suspended(&mut self.output);
+                    self.note_end_of_answer();
                     break;
                 }
                 Fetched::Empty => {
@@ -55,6 +57,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     if committed.is_none() {
                         self.await_commit().await?;
                     }
+                    self.await_dependencies_of_portal(committed.is_some()).await?;
                     self.complete(&tag);
                     committed.transpose()?;
                     break;

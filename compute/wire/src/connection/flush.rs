@@ -12,7 +12,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Writes the output. A client that does not read keeps no session that is to end, nor its locks and its snapshot.
     pub(super) async fn flush(&mut self) -> Result<(), End> {
         self.has_answer = false;
+        self.limit_exception_to_blocks();
         if !self.output.is_empty() || self.stream.is_holding() {
+            // The stream waits by itself. This only shows the reason.
+            let _wait = (!self.session.context().may_answer()).then(|| self.hooks.interrupt.waiting(Wait::Log));
             let write = async {
                 self.stream.write_all(&self.output).await?;
                 self.stream.flush().await
@@ -25,7 +28,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             };
             tokio::select! {
                 biased;
-                written = write => written?,
+                written = write => written.map_err(end_of_write)?,
                 () = ended => {
                     // An unknown part has been written, so nothing can follow.
                     self.hooks.interrupt.raise(InterruptReason::ClientGone);
@@ -33,6 +36,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
             }
             self.output.clear();
+            self.waiting_answers = 0;
             if self.output.capacity() > 4 * limits::OUTPUT_FLUSH_BYTES {
                 self.output = Vec::new();
             }
@@ -48,8 +52,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
     pub(super) async fn flush_rows(&mut self) -> Result<()> {
+        self.limit_exception_to_blocks();
+        self.await_dependencies().await?;
         let interrupt = self.session.context().interrupt.clone();
         let _wait = interrupt.waiting(Wait::Client);
         self.flush().await.map_err(|_| SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost"))
     }
+}
+
+/// The end of a connection whose write has failed, either at the socket or because the output rests on an unconfirmed commit.
+fn end_of_write(error: std::io::Error) -> End {
+    error.downcast::<SqlError>().map_or_else(End::Io, End::Fatal)
 }

@@ -29,6 +29,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             failed => failed,
         };
         drop(timer);
-        self.after_statement(done.map(|()| true))
+        self.after_statement(done.map(|()| true)).await
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Answers are collected and written when the client's messages have been worked off (or the buffer is full), so that a pipeline
 //! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`BufferedResponses`]).
-//! A commit is awaited before the message that tells of it enters the buffer.
+//! No answer leaves before the commits on which it rests are durable, be they the session's own or another's (`dependencies.rs`).
 //!
 //! Point work runs on the connection's task, which yields now and then: what the plan cache knows, and short. Whatever may take more
 //! than a millisecond enters a blocking section or runs on a fiber ([`Placement`]), so that other connections go on: reading large
@@ -11,7 +11,9 @@
 
 mod commit;
 mod copy;
+mod dependencies;
 mod execute;
+mod failure;
 mod flush;
 mod function_call;
 mod notices;
@@ -78,6 +80,8 @@ pub struct Connection<S> {
     output: Vec<u8>,
     /// Whether `output` holds a ReadyForQuery.
     has_answer: bool,
+    /// The number of answers at the end of `output` that could not leave when they were finished.
+    waiting_answers: usize,
     /// Whether the present message is followed by a Sync that has arrived.
     is_sync_next: bool,
     session: Session,
@@ -112,7 +116,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
-        let stream = BufferedResponses::new(stream);
+        let stream = BufferedResponses::new(stream, session.context().clone());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
         let hooks = Hooks::new(interrupt, watched, placement, stream.releaser());
         let encoding = session.context().settings.lock().typed().client_encoding;
@@ -121,6 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             input,
             output,
             has_answer: false,
+            waiting_answers: 0,
             is_sync_next: false,
             is_replication: session.is_replication(),
             sender: None,
@@ -150,6 +155,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             match self.serve_one().await {
                 Ok(()) => {}
                 Err(End::Fatal(error)) => {
+                    self.limit_exception_to_blocks();
+                    self.withdraw_all_answers();
                     // The client may have disconnected already.
                     backend::error(&mut self.output, Severity::Fatal, &error, self.encoding);
                     self.hooks.interrupt.raise(InterruptReason::Shutdown);
@@ -191,7 +198,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 Ok(message) => self.handle(message).await,
                 Err(malformed) => Err(End::Fatal(malformed_error(&malformed))),
             },
-            Err(error) => self.refuse_message(message_type, error),
+            Err(error) => self.refuse_message(message_type, error).await,
         };
         frame.advance(5 + body_bytes);
         if frame.is_empty() && frame.capacity() > limits::IDLE_BUFFER_BYTES {
@@ -251,21 +258,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             left -= passed;
         }
         let text = format!("value of {value_bytes} bytes exceeds the limit of {MAX_ROW_BYTES} bytes");
-        self.refuse_message(b'B', SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))
+        self.refuse_message(b'B', SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)).await
     }
 
     /// Fails the statement of a message that cannot be read.
-    fn refuse_message(&mut self, message_type: u8, error: SqlError) -> Result<(), End> {
+    async fn refuse_message(&mut self, message_type: u8, error: SqlError) -> Result<(), End> {
         match self.mode {
             Mode::SkipToSync => Ok(()),
-            Mode::CopyIn { simple, .. } if message_type == b'f' => self.copy_failed(&error, simple),
+            Mode::CopyIn { simple, .. } if message_type == b'f' => self.copy_failed(error, simple).await,
             Mode::CopyIn { .. } => Err(End::Fatal(violation("unexpected message type during COPY from stdin"))),
             // Left over from a COPY that failed.
             Mode::Ready if message_type == b'f' => Ok(()),
-            Mode::Ready if message_type == b'Q' => self.after_statement(Err(error)),
+            Mode::Ready if message_type == b'Q' => self.after_statement(Err(error)).await,
             Mode::Ready => {
-                self.tell_error(&error)?;
-                self.session.statement_failed();
+                self.fail_statement(error).await?;
                 self.mode = Mode::SkipToSync;
                 Ok(())
             }
@@ -345,8 +351,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Sync => {
                 self.mode = Mode::Ready;
                 if let Err(error) = self.end_group().await {
-                    self.tell_error(&error)?;
-                    self.session.statement_failed();
+                    self.fail_statement(error).await?;
                 }
                 self.ready();
                 Ok(())
@@ -359,8 +364,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::FunctionCall(call) => Box::pin(self.call_function(call)).await,
             extended => {
                 if let Err(error) = self.extended(extended).await {
-                    self.tell_error(&error)?;
-                    self.session.statement_failed();
+                    self.fail_statement(error).await?;
                     self.mode = Mode::SkipToSync;
                 } else if matches!(self.mode, Mode::Ready) {
                     self.session.end_request();
@@ -446,13 +450,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                         self.encoding,
                     )
                 {
-                    return self.after_statement(Err(error));
+                    return self.after_statement(Err(error)).await;
                 }
                 let done = self.run_scripted(None).await;
-                return self.after_statement(done);
+                return self.after_statement(done).await;
             }
             Ok(None) => {}
-            Err(error) => return self.after_statement(Err(error)),
+            Err(error) => return self.after_statement(Err(error)).await,
         }
         drop(timer);
         let (class, session) = (SchedulingClass::of(text.len() <= limits::QUICK_TEXT_BYTES), &mut self.session);
@@ -467,8 +471,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.run_script().await
             }
             Err(error) => {
-                self.tell_error(&error)?;
-                self.session.statement_failed();
+                self.fail_statement(error).await?;
                 self.ready();
                 Ok(())
             }
@@ -480,7 +483,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         while let Some(statement) = self.script.pop_front() {
             let done = self.run_scripted(Some(statement)).await;
             if !matches!(done, Ok(true)) || self.script.is_empty() {
-                return self.after_statement(done);
+                return self.after_statement(done).await;
             }
         }
         self.ready();
@@ -488,14 +491,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     /// Ends a Query message after its last statement, or after one that failed; not when COPY data follows.
-    fn after_statement(&mut self, done: Result<bool>) -> Result<(), End> {
+    async fn after_statement(&mut self, done: Result<bool>) -> Result<(), End> {
         match done {
             Ok(false) => return Ok(()),
             Ok(true) => {}
             Err(error) => {
                 self.script.clear();
-                self.tell_error(&error)?;
-                self.session.statement_failed();
+                self.fail_statement(error).await?;
             }
         }
         self.ready();
@@ -571,6 +573,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.end_group().await?;
         } else {
             self.await_commit().await?;
+            self.await_dependencies().await?;
         }
         self.complete(tag);
         Ok(())
@@ -579,6 +582,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     fn complete(&mut self, tag: &str) {
         self.tell_notices();
         backend::command_complete(&mut self.output, tag);
+        self.note_end_of_answer();
         if matches!(tag, "SET" | "RESET") {
             self.encoding = self.session.context().settings.lock().typed().client_encoding;
         }
@@ -595,25 +599,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if matches!(self.mode, Mode::Ready) {
             for notification in self.session.take_notifications() {
                 backend::notification(&mut self.output, &notification, self.encoding);
-            }
-        }
-    }
-
-    /// Tells the client of an error. Those after which the session cannot go on end it.
-    fn tell_error(&mut self, error: &SqlError) -> Result<(), End> {
-        self.tell_notices();
-        self.session.fail_request(error);
-        crate::logins::count_error(error);
-        match error.state() {
-            _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
-            _ if self.hooks.has_panicked() => Err(End::Fatal(error.clone())),
-            SqlState::ADMIN_SHUTDOWN
-            | SqlState::TRANSACTION_TIMEOUT
-            | SqlState::DATABASE_DROPPED
-            | SqlState::TRANSACTION_RESOLUTION_UNKNOWN => Err(End::Fatal(error.clone())),
-            _ => {
-                backend::error(&mut self.output, Severity::Error, error, self.encoding);
-                Ok(())
             }
         }
     }
@@ -644,6 +629,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         self.tell_notifications();
         backend::ready_for_query(&mut self.output, status);
+        self.note_end_of_answer();
         self.has_answer = true;
     }
 

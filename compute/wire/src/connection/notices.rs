@@ -17,7 +17,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     ) -> (Result<T>, usize) {
         let (session, output, lends) = (&mut self.session, &mut self.output, class != SchedulingClass::Point);
         if lends {
-            self.stream.lend(output, session.context(), self.encoding);
+            self.stream.lend(output, self.encoding);
         }
         let result = self.hooks.run(class, || work(session, output)).await;
         (result, if lends { self.stream.take_back(&mut self.output) } else { 0 })

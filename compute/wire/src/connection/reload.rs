@@ -26,7 +26,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let session = &mut self.session;
         match self.hooks.run(class, || session.reload_settings()).await {
             Err(error) if error.state() == SqlState::DATABASE_DROPPED || self.hooks.has_panicked() => {
-                return self.tell_error(&error);
+                return self.fail_statement(error).await;
             }
             // A statement that needs the catalog meets the same error, and reports it.
             Err(error) => tracing::debug!(%error, "cannot reload the settings of a session"),

@@ -46,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Ok(Some(reply)) => self.tell_reply(reply),
             Err(error) => Err(error),
         };
-        self.after_statement(done).map(|()| true)
+        self.after_statement(done).await.map(|()| true)
     }
 
     /// False: a stream follows.
@@ -88,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.complete("COPY 0");
             self.complete("START_REPLICATION");
         }
-        self.after_statement(outcome.map(|()| true))
+        self.after_statement(outcome.map(|()| true)).await
     }
 
     /// The inner result is that of the command.

@@ -7,6 +7,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::WRITE_SERVER_FILES_OID;
@@ -14,7 +15,7 @@ use alluvium_executor::engine::ExportFile;
 
 use super::stores::StoreUrl;
 use super::to::CopyTo;
-use crate::{Server, Session};
+use crate::{Server, Session, SessionContext};
 
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -23,6 +24,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub(crate) struct Export {
     pub(crate) copy: CopyTo,
     pub(crate) file: Box<dyn ExportFile>,
+    pub(crate) context: Arc<SessionContext>,
 }
 
 impl Export {
@@ -34,6 +36,8 @@ impl Export {
                 buffer.extend_from_slice(bytes);
                 buffer.len() < BUFFER_BYTES
             })?;
+            // The file outlives a crash, so it must not get rows of a commit that the crash could undo.
+            self.context.block_until_all_visible()?;
             self.file.write(&buffer)?;
             buffer.clear();
             if let Some(tag) = tag {

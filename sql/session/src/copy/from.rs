@@ -59,7 +59,8 @@ impl Session {
             let (copy, columns) = self.start_copy_out(parsed, statement, options)?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
                 let file = self.create_export(filename, url.as_ref())?;
-                return Ok(Utility::Running(State::Export(Box::new(Export { copy, file }))));
+                let export = Export { copy, file, context: self.context.clone() };
+                return Ok(Utility::Running(State::Export(Box::new(export))));
             }
             self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
             return Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }));

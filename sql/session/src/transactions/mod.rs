@@ -3,6 +3,7 @@
 pub(crate) mod advisory;
 pub(crate) mod block;
 pub(crate) mod deferred;
+mod dependencies;
 pub(crate) mod foreign_keys;
 pub(crate) mod history;
 pub(crate) mod large_objects;

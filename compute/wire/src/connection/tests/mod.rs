@@ -10,6 +10,7 @@ mod notices;
 mod shared_mutexes;
 mod statistics;
 mod temporary;
+mod undurable;
 mod usage;
 
 use std::sync::atomic::{AtomicBool, Ordering};
