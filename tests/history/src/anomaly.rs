@@ -15,6 +15,10 @@ pub enum Anomaly {
     CircularInformationFlow,
     /// Two transactions read the same list and both wrote behind it.
     LostUpdate,
+    /// The holder of an advisory lock did not see the commit of an earlier holder.
+    UnseenLockHolder,
+    /// A READ COMMITTED statement did not see a commit that an earlier check of its transaction had found.
+    UnseenCheck,
     /// A list that a transaction read twice had changed meanwhile, or a statement's snapshot was older than the one before.
     NonRepeatableRead,
     /// G-single: what a transaction read is not of one snapshot.
@@ -29,6 +33,10 @@ pub enum Anomaly {
     PartialCommit,
     /// A lost commit was read by a transaction that must not see it, or must not have committed then.
     LostDependency,
+    /// A client was told an error that rests on a lost commit.
+    ErrorFromLostCommit,
+    /// A client was told a result that rests on a lost commit, although its transaction held no lock.
+    ResultFromLostCommit,
     /// A value stands in a list twice.
     DuplicateAppend,
     /// A value that no transaction appended there.
@@ -53,6 +61,8 @@ impl Anomaly {
             Anomaly::IntermediateRead => "G1b (intermediate read)",
             Anomaly::CircularInformationFlow => "G1c (circular information flow)",
             Anomaly::LostUpdate => "lost update",
+            Anomaly::UnseenLockHolder => "lost update under an advisory lock",
+            Anomaly::UnseenCheck => "snapshot older than a check",
             Anomaly::NonRepeatableRead => "non-repeatable read",
             Anomaly::ReadSkew => "G-single (read skew)",
             Anomaly::NonadjacentCycle => "G-nonadjacent",
@@ -60,6 +70,8 @@ impl Anomaly {
             Anomaly::LostAppend => "lost append",
             Anomaly::PartialCommit => "partial commit",
             Anomaly::LostDependency => "dependency on a lost commit",
+            Anomaly::ErrorFromLostCommit => "error from a lost commit",
+            Anomaly::ResultFromLostCommit => "result from a lost commit",
             Anomaly::DuplicateAppend => "duplicate append",
             Anomaly::UnknownValue => "unknown value",
             Anomaly::IncompatibleOrder => "incompatible order",

@@ -37,6 +37,10 @@ enum Point {
     Snapshot {
         transaction: usize,
     },
+    /// A statement reads the newest state of one key.
+    Newest {
+        transaction: usize,
+    },
     Commit {
         transaction: usize,
     },
@@ -49,7 +53,9 @@ enum Point {
 impl Point {
     fn transaction(self) -> Option<usize> {
         match self {
-            Point::Snapshot { transaction } | Point::Commit { transaction } => Some(transaction),
+            Point::Snapshot { transaction } | Point::Newest { transaction } | Point::Commit { transaction } => {
+                Some(transaction)
+            }
             Point::Unseen | Point::Time => None,
         }
     }
@@ -60,8 +66,9 @@ impl Point {
 struct Span {
     from: u64,
     until: Option<u64>,
-    /// A snapshot that may hold undurable commits, which later ones of other transactions need not show.
-    is_private: bool,
+    /// The time from which all snapshots of its primary must show what it has seen. For a read that may hold undurable commits this
+    /// is the time of a final answer, if there was one.
+    public_from: Option<u64>,
 }
 
 #[derive(Default)]
@@ -139,8 +146,9 @@ impl Graph {
                 continue;
             }
             let point = self.add(Point::Snapshot { transaction: number });
-            let is_private = transaction.may_read_undurable(place);
-            self.spans.insert(point, Span { from: statement.begun, until: Some(statement.ended), is_private });
+            let until = Some(statement.ended);
+            let public_from = if transaction.may_read_undurable(place) { statement.confirmed_at() } else { until };
+            self.spans.insert(point, Span { from: statement.begun, until, public_from });
             last.into_iter().for_each(|last| self.arrow(last, point, Why::Order));
             last = Some(point);
             points.push(last);
@@ -152,7 +160,7 @@ impl Graph {
                 Outcome::Aborted | Outcome::Unknown => None,
             };
             let commit = self.add(Point::Commit { transaction: number });
-            self.spans.insert(commit, Span { from, until, is_private: false });
+            self.spans.insert(commit, Span { from, until, public_from: until });
             last.into_iter().for_each(|last| self.arrow(last, commit, Why::Order));
             commit
         });
@@ -175,13 +183,13 @@ impl Graph {
         }
     }
 
-    /// Adds the commits that later statements see because this one read them under a lock.
-    fn add_seen(&mut self, history: &History, commit: usize, (transaction, statement): (usize, usize), why: Why) {
+    /// Adds the commit, or the check, that later statements see because this one read the newest state.
+    fn add_seen(&mut self, history: &History, seen: usize, (transaction, statement): (usize, usize), why: Why) {
         let next = self.snapshots[transaction].iter().skip(statement + 1).flatten().next().copied();
         if history.transactions[transaction].isolation == Isolation::ReadCommitted
             && let Some(next) = next
         {
-            self.arrow(commit, next, why);
+            self.arrow(seen, next, why);
         }
     }
 
@@ -234,9 +242,45 @@ impl Graph {
         }
         for read in &lists.reads {
             let order = &lists.orders.get(&read.key).map_or(&[][..], Vec::as_slice);
-            if order.starts_with(&read.base) {
-                self.add_read(history, lists, read, &order[read.base.len()..], unseen.get(&read.key));
+            let Some(rest) = order.strip_prefix(read.base.as_slice()) else { continue };
+            if !read.is_check {
+                self.add_read(history, lists, read, rest, unseen.get(&read.key));
             }
+            // A read under a lock counts at its transaction's commit. A final answer makes it count without one.
+            let is_confirmed = history.transactions[read.transaction].statements[read.statement].confirmed.is_some();
+            if read.is_check || !read.of_snapshot && is_confirmed {
+                self.add_newest(history, lists, read, rest);
+            }
+        }
+    }
+
+    /// The commit that appended a value of a read's key, unless that is the reader's own.
+    fn commit_of(&self, lists: &Lists, read: &Read, value: u64) -> Option<usize> {
+        let writer = lists.appended(read.key, value)?.transaction;
+        self.commits[writer].filter(|_| writer != read.transaction)
+    }
+
+    /// Gives a read of the newest state a point of its own. `rest` was appended behind what was read. The point has no place in the
+    /// serial order, because a check looks past the snapshot under SERIALIZABLE, too.
+    fn add_newest(&mut self, history: &History, lists: &Lists, read: &Read, rest: &[u64]) {
+        let Read { transaction, statement, key, .. } = *read;
+        let point = self.add(Point::Newest { transaction });
+        let reader = &history.transactions[transaction].statements[statement];
+        let span = Span { from: reader.begun, until: Some(reader.ended), public_from: reader.confirmed_at() };
+        self.spans.insert(point, span);
+        let before = read.base.iter().rev().find_map(|value| self.commit_of(lists, read, *value));
+        if let Some(before) = before {
+            self.arrow(before, point, Why::Wr(key));
+        }
+        let after = rest.iter().find_map(|value| self.commit_of(lists, read, *value));
+        // A read of a part of one transaction's appends is reported as an intermediate read.
+        if let Some(after) = after.filter(|after| Some(*after) != before) {
+            self.arrow(point, after, Why::Rw(key));
+        }
+        // A read under a lock has these arrows from `add_read`.
+        if read.is_check {
+            self.add_seen(history, point, (transaction, statement), Why::Order);
+            self.commits[transaction].into_iter().for_each(|commit| self.arrow(point, commit, Why::Order));
         }
     }
 
@@ -250,10 +294,7 @@ impl Graph {
         unseen: Option<&(usize, BTreeSet<usize>)>,
     ) {
         let Read { transaction, statement, key, .. } = *read;
-        let commit_of = |graph: &Graph, value: &u64| {
-            let writer = lists.appended(key, *value).map(|append| append.transaction);
-            writer.filter(|writer| *writer != transaction).and_then(|writer| graph.commits[writer])
-        };
+        let commit_of = |graph: &Graph, value: &u64| graph.commit_of(lists, read, *value);
         let commit = self.commits[transaction];
         let point = if read.of_snapshot { self.snapshots[transaction][statement] } else { commit };
         let before = read.base.iter().rev().find_map(|value| commit_of(self, value));
@@ -300,7 +341,7 @@ impl Graph {
     /// replaced may be old, but none is of the future.
     fn add_times(&mut self, history: &History) {
         let spans: Vec<(usize, Span)> = self.spans.iter().map(|(point, span)| (*point, *span)).collect();
-        let everywhere = self.clock(spans.iter().copied());
+        let everywhere = self.clock(spans.iter().map(|(point, span)| (*point, span.until)));
         let primary = |point: usize| {
             let transaction = self.points[point].transaction().expect("only transactions have spans");
             history.transactions[transaction].primary
@@ -321,7 +362,7 @@ impl Graph {
         }
         let clocks: BTreeMap<_, _> = by_primary
             .iter()
-            .map(|(number, spans)| (*number, self.clock(spans.iter().copied().filter(|(_, span)| !span.is_private))))
+            .map(|(number, spans)| (*number, self.clock(spans.iter().map(|(point, span)| (*point, span.public_from)))))
             .collect();
         for (number, spans) in by_primary {
             let starts = history.primaries.get(&number).copied();
@@ -341,10 +382,10 @@ impl Graph {
     }
 
     /// Times at which points are over, each before the next.
-    fn clock(&mut self, spans: impl Iterator<Item = (usize, Span)>) -> BTreeMap<u64, usize> {
+    fn clock(&mut self, ends: impl Iterator<Item = (usize, Option<u64>)>) -> BTreeMap<u64, usize> {
         let mut clock = BTreeMap::new();
-        for (point, span) in spans {
-            if let Some(until) = span.until {
+        for (point, until) in ends {
+            if let Some(until) = until {
                 let time = *clock.entry(until).or_insert_with(|| self.add(Point::Time));
                 self.arrow(point, time, Why::Time);
             }
@@ -487,8 +528,12 @@ impl Graph {
             }
             _ => false,
         };
+        let follows_check =
+            |arrow: &(Point, Why, Point)| matches!(arrow, (Point::Newest { .. }, Why::Order, Point::Snapshot { .. }));
         let anomaly = if (0..arrows.len()).any(to_unseen) {
             Anomaly::LostAppend
+        } else if arrows.iter().any(follows_check) && !reads.is_empty() {
+            Anomaly::UnseenCheck
         } else if has(|why| matches!(why, Why::SerialRw(_))) {
             Anomaly::WriteSkew
         } else if has(|why| matches!(why, Why::Time)) {
@@ -531,6 +576,7 @@ impl Graph {
         let steps = arrows.iter().filter_map(|(from, why, _)| {
             let at = match from {
                 Point::Snapshot { transaction } => format!("{transaction} reads"),
+                Point::Newest { transaction } => format!("{transaction} reads the newest"),
                 Point::Commit { transaction } => format!("{transaction} commits"),
                 Point::Unseen => return None,
                 Point::Time => return None,

@@ -24,11 +24,16 @@
 //! READ COMMITTED is held to what Postgres shows, which is a little more than Adya's PL-2: a statement sees one snapshot, snapshots do
 //! not go back within a transaction, and what a statement found under a lock the statements after it see too.
 //!
-//! A snapshot that follows a lock may hold commits that are not durable. Other transactions need to see them, and they need to last, only
-//! once its own transaction has committed. Histories with asynchronous commits are checked by [`History::check_losses`].
+//! The check of a constraint reads the newest state at a point of its own. Later READ COMMITTED statements must see what it found.
+//!
+//! A check, or a snapshot that follows a lock, may hold commits that are not durable. Other transactions need to see them, and they need
+//! to last, only once its own transaction has committed or has given a final [`Answer`]. Histories with asynchronous commits are checked
+//! by [`History::check_losses`].
 
 mod anomaly;
+mod answers;
 mod graph;
+mod guarded;
 mod lists;
 mod losses;
 #[cfg(test)]
@@ -37,6 +42,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub use anomaly::{Anomaly, Finding};
+pub use answers::Answer;
 pub use losses::Losses;
 
 /// The requests and results of a test's transactions. Times are numbers from one counter, drawn when something happens.
@@ -85,13 +91,15 @@ pub enum Outcome {
     Unknown,
 }
 
-/// One statement that succeeded.
+/// One statement that succeeded, or that failed because of what it had read.
 #[derive(Clone, Debug)]
 pub struct Statement {
     pub begun: u64,
     pub ended: u64,
     /// The number of the first statement that no longer sees what it appended, if it was taken back.
     pub undone_at: Option<usize>,
+    /// The first final answer that followed it, and the time of that answer. See [`Transaction::tell`].
+    pub confirmed: Option<(Answer, u64)>,
     pub operations: Vec<Operation>,
 }
 
@@ -112,16 +120,45 @@ pub enum Operation {
         key: u64,
         list: Vec<u64>,
     },
+    /// A [`Operation::Read`] whose snapshot was taken under an exclusive advisory lock. Every writer of the list holds that lock
+    /// from before its append until its transaction has ended.
+    ReadGuarded {
+        key: u64,
+        list: Vec<u64>,
+    },
+    /// The newest list at any isolation level, as the check of a foreign key or a unique key finds it. The row need not stay locked.
+    /// An empty list is a key that does not exist.
+    Check {
+        key: u64,
+        list: Vec<u64>,
+    },
+    /// A lock that a commit may have released before it was durable. It is held until the transaction ends or the statement is rolled
+    /// back. [`Operation::Append`] and [`Operation::ReadNewest`] imply such a lock.
+    Lock,
+}
+
+impl Operation {
+    /// Whether the transaction holds a lock from this operation on.
+    fn takes_lock(&self) -> bool {
+        matches!(self, Operation::Append { .. } | Operation::ReadNewest { .. } | Operation::Lock)
+    }
 }
 
 impl History {
     /// Finds the anomalies.
     pub fn check(&self) -> Vec<Finding> {
+        let mut findings = self.check_order();
+        findings.extend(guarded::find_lost_updates(self));
+        findings.sort();
+        findings.dedup();
+        findings
+    }
+
+    /// Finds the anomalies of single reads, and the cycles among reads and commits.
+    fn check_order(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         let lists = lists::Lists::new(self, &mut findings);
         graph::find_circles(self, &lists, &mut findings);
-        findings.sort();
-        findings.dedup();
         findings
     }
 }
@@ -139,20 +176,21 @@ impl Transaction {
         kept.flat_map(|statement| &statement.operations).any(|done| matches!(done, Operation::Append { .. }))
     }
 
-    /// Whether the snapshot of a statement may have been taken after a lock. A statement that locks rows locks their table first.
+    /// Whether the snapshot of a statement may have been taken after a lock or a check. A statement that locks rows locks their table
+    /// first.
     fn may_read_undurable(&self, statement: usize) -> bool {
         let taken_by = if self.isolation == Isolation::ReadCommitted { statement } else { 0 };
         let mut operations = self.statements[..=taken_by].iter().flat_map(|statement| &statement.operations);
-        operations.any(|done| !matches!(done, Operation::Read { .. }))
+        operations.any(|done| done.takes_lock() || matches!(done, Operation::Check { .. }))
     }
 
     /// Adds a statement that did this between two times.
     pub fn statement(&mut self, begun: u64, ended: u64, operations: Vec<Operation>) {
         assert!(begun < ended, "a statement from {begun} to {ended}");
-        self.statements.push(Statement { begun, ended, undone_at: None, operations });
+        self.statements.push(Statement { begun, ended, undone_at: None, confirmed: None, operations });
     }
 
-    /// Rolls back the appends of the statements from this number on.
+    /// Rolls back the appends and locks of the statements from this number on.
     pub fn undo_from(&mut self, first: usize) {
         let now = self.statements.len();
         for statement in &mut self.statements[first..] {

@@ -24,8 +24,10 @@ pub(crate) struct Read {
     pub base: Vec<u64>,
     /// Its own appends up to that point.
     own: Vec<u64>,
-    /// The base is as of the statement's snapshot; else it is what stood there under the row's lock.
+    /// The base is as of the statement's snapshot; else it is what stood there under the row's lock, or at a check.
     pub of_snapshot: bool,
+    /// It is an [`Operation::Check`], so the list may change before the transaction ends.
+    pub is_check: bool,
 }
 
 /// All keys.
@@ -77,8 +79,9 @@ impl Lists {
                             own.push((*key, *value, statement.undone_at));
                             continue;
                         }
-                        Operation::Read { key, list } => (*key, list, false),
-                        Operation::ReadNewest { key, list } => (*key, list, true),
+                        Operation::Lock => continue,
+                        Operation::Read { key, list } | Operation::ReadGuarded { key, list } => (*key, list, false),
+                        Operation::ReadNewest { key, list } | Operation::Check { key, list } => (*key, list, true),
                     };
                     let is_seen = |undone: &Option<usize>| undone.is_none_or(|undone| undone > place);
                     let own: Vec<u64> = own
@@ -96,17 +99,29 @@ impl Lists {
                     };
                     // Under REPEATABLE READ nothing that has changed since the snapshot can be locked.
                     let read_committed = transaction.isolation == Isolation::ReadCommitted;
-                    let of_snapshot = !read_committed || !newest && own.is_empty();
-                    self.reads.push(Read { transaction: number, statement: place, key, base, own, of_snapshot });
+                    let is_check = matches!(operation, Operation::Check { .. });
+                    let of_snapshot = !is_check && (!read_committed || !newest && own.is_empty());
+                    self.reads.push(Read {
+                        transaction: number,
+                        statement: place,
+                        key,
+                        base,
+                        own,
+                        of_snapshot,
+                        is_check,
+                    });
                 }
             }
         }
     }
 
     /// Whether what the read shows was there for others too. What is found under a lock may not be durable yet; then the
-    /// reader does not become so either.
+    /// reader does not become so either, and gives no final answer.
     fn is_solid(&self, history: &History, read: &Read) -> bool {
-        self.committed[read.transaction] || read.of_snapshot && !self.may_show_lost_commit(history, read)
+        let is_confirmed = history.transactions[read.transaction].statements[read.statement].confirmed.is_some();
+        self.committed[read.transaction]
+            || is_confirmed
+            || read.of_snapshot && !self.may_show_lost_commit(history, read)
     }
 
     /// Whether a snapshot after a lock shows a commit of its primary that was asked for, and is not known to have lasted.

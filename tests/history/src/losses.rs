@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::guarded::find_lost_updates;
 use crate::lists::{appends, finding};
-use crate::{Anomaly, Finding, History, Operation, Outcome, Transaction};
+use crate::{Anomaly, Answer, Finding, History, Operation, Outcome, Transaction};
 
 /// The result of [`History::check_losses`]. Transactions are named by their place in the history.
 #[derive(Debug, Default)]
@@ -29,7 +30,8 @@ impl History {
         self.find_readers(&survivors, &mut losses);
         let Losses { findings, commits, readers } = &mut losses;
         let is_on_trunk = |number: usize| !commits.contains(&number) && !readers.contains(&number);
-        findings.extend(self.part(is_on_trunk, &survivors).check());
+        findings.extend(find_lost_updates(self));
+        findings.extend(self.part(is_on_trunk, &survivors).check_order());
         let applied: BTreeSet<usize> = survivors.union(commits).copied().collect();
         let primary_of = |number: usize| self.transactions[number].primary;
         let losers: BTreeSet<u64> = commits.iter().map(|number| primary_of(*number)).collect();
@@ -37,7 +39,7 @@ impl History {
             let is_earlier = |number: usize| self.primaries[&primary_of(number)] < self.primaries[&primary];
             let is_on_path =
                 |number: usize| primary_of(number) == primary || survivors.contains(&number) && is_earlier(number);
-            findings.extend(self.part(is_on_path, &applied).check());
+            findings.extend(self.part(is_on_path, &applied).check_order());
         }
         findings.sort();
         findings.dedup();
@@ -76,10 +78,14 @@ impl History {
             for (place, statement) in reader.statements.iter().enumerate() {
                 for operation in &statement.operations {
                     let (key, list, is_locked) = match operation {
-                        Operation::Append { .. } => continue,
-                        Operation::Read { key, list } => (*key, list, false),
+                        Operation::Append { .. } | Operation::Lock => continue,
+                        Operation::Read { key, list }
+                        | Operation::ReadGuarded { key, list }
+                        | Operation::Check { key, list } => (*key, list, false),
                         Operation::ReadNewest { key, list } => (*key, list, true),
                     };
+                    let may_be_undurable =
+                        matches!(operation, Operation::Check { .. }) || reader.may_read_undurable(place);
                     let writers = list.iter().filter_map(|value| Some(appended.get(&(key, *value))?.transaction));
                     for lost in writers.filter(|writer| *writer != number && is_lost(*writer)) {
                         losses.commits.insert(lost);
@@ -89,12 +95,19 @@ impl History {
                         let may_read = if writer.is_asynchronous {
                             !is_acknowledged || reader.is_asynchronous || !is_locked
                         } else {
-                            !is_acknowledged && reader.may_read_undurable(place)
+                            !is_acknowledged && may_be_undurable
                         };
-                        if !may_read || reader.primary != writer.primary || survivors.contains(&number) {
-                            let text = format!("key {key} was read as {list:?}");
-                            losses.findings.push(finding(Anomaly::LostDependency, [lost, number], text));
-                        }
+                        let is_forbidden = !may_read || reader.primary != writer.primary || survivors.contains(&number);
+                        let anomaly = match statement.confirmed {
+                            _ if is_forbidden => Anomaly::LostDependency,
+                            // An answer waits until a commit is visible, and an asynchronous one is visible before it is durable.
+                            _ if writer.is_asynchronous => continue,
+                            Some((Answer::Error, _)) => Anomaly::ErrorFromLostCommit,
+                            Some((Answer::Result, _)) => Anomaly::ResultFromLostCommit,
+                            None => continue,
+                        };
+                        let text = format!("key {key} was read as {list:?}");
+                        losses.findings.push(finding(anomaly, [lost, number], text));
                     }
                 }
             }

@@ -1,16 +1,19 @@
 //! Histories written by hand, one for each anomaly and some that are right; and those of a toy store, right and broken.
 
+mod answers;
 mod toy;
 
 use std::collections::BTreeMap;
 
 use crate::Anomaly::{self, *};
-use crate::{History, Isolation, Operation, Outcome, Transaction};
+use crate::{Answer, History, Isolation, Operation, Outcome, Transaction};
 
 /// Reads a history from events in the order of time: `A rr` or `A rc` begins, `A x+1` appends, `A x=1,2` reads, `A x!1,2` reads the newest
 /// under a lock, `A xy=1;2` reads two keys in one statement, `A commit`, `A abort`, `A lost` (outcome unknown), `A undo 0` takes back what
 /// came from that statement on. `A@2 rr` begins on another primary, `primary 2` starts that.
 /// `A after 1` waits for the position of primary 1, and `A async` makes its commit asynchronous.
+/// `A x?1,2` is the check of a constraint, `A x#1,2` reads under the list's advisory lock, and `A lock` takes another lock.
+/// `A result` and `A error` are answers to the client.
 fn parse(text: &str) -> History {
     let (mut history, mut names, mut now) = (History::default(), BTreeMap::<&str, usize>::new(), 0);
     for event in text.lines().flat_map(|line| line.split('|')).map(str::trim).filter(|event| !event.is_empty()) {
@@ -41,6 +44,9 @@ fn parse(text: &str) -> History {
                 transaction.outcome = Outcome::Committed(now + 5);
             }
             "async" => transaction.is_asynchronous = true,
+            "lock" => transaction.statement(now, now + 5, vec![Operation::Lock]),
+            "result" => transaction.tell(Answer::Result, now),
+            "error" => transaction.tell(Answer::Error, now),
             "abort" => transaction.outcome = Outcome::Aborted,
             "lost" => {
                 transaction.asked = Some(now);
@@ -51,11 +57,13 @@ fn parse(text: &str) -> History {
             }
             _ if what.starts_with("undo ") => transaction.undo_from(what[5..].parse().expect("a number")),
             _ => {
-                let mark = what.find(['+', '=', '!']).expect("an operation");
+                let mark = what.find(['+', '=', '!', '?', '#']).expect("an operation");
                 let (keys, rest) = (what[..mark].chars().map(|key| key as u64), &what[mark + 1..]);
                 let operations = keys.zip(rest.split(';')).map(|(key, rest)| match &what[mark..=mark] {
                     "+" => Operation::Append { key, value: rest.parse().expect("a number") },
                     "=" => Operation::Read { key, list: list(rest) },
+                    "?" => Operation::Check { key, list: list(rest) },
+                    "#" => Operation::ReadGuarded { key, list: list(rest) },
                     _ => Operation::ReadNewest { key, list: list(rest) },
                 });
                 transaction.statement(now, now + 5, operations.collect());

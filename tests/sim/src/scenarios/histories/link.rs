@@ -14,15 +14,25 @@ use futures::stream::BoxStream;
 use super::Run;
 use crate::pages::process::Process;
 
+/// The interval at which a hanging message looks whether the stall has ended.
+const STALL_POLL_MS: u64 = 5;
+
 /// See the module. Messages are delayed and reordered, and those of an ended process are lost.
 pub struct Link {
     pub run: Arc<Run>,
     pub process: Arc<Process>,
     /// While set, the log gets no appends and answers no questions.
     pub is_cut: AtomicBool,
+    /// While set, appends and their acknowledgements hang. The compute gets no error, so it goes on applying commits.
+    pub is_stalled: AtomicBool,
 }
 
 impl Link {
+    /// A link that works.
+    pub fn new(run: Arc<Run>, process: Arc<Process>) -> Self {
+        Link { run, process, is_cut: false.into(), is_stalled: false.into() }
+    }
+
     async fn delay(&self, least_ms: u64) {
         let delay_ms = self.run.sim.random(|random| least_ms + random.below(3));
         self.run.sim.sleep(delay_ms).await;
@@ -37,6 +47,15 @@ impl Link {
         }
         Ok(())
     }
+
+    /// One append, or its acknowledgement.
+    async fn carry_append(&self) -> Result<(), LogError> {
+        self.carry().await?;
+        while self.is_stalled.load(Ordering::Relaxed) {
+            self.delay(STALL_POLL_MS).await;
+        }
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -47,9 +66,9 @@ impl LogClient for Link {
     }
 
     async fn append(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: Bytes) -> Result<Lsn, LogError> {
-        self.carry().await?;
+        self.carry_append().await?;
         let outcome = self.run.log.append(branch, epoch, start_lsn, bytes).await;
-        self.carry().await?;
+        self.carry_append().await?;
         outcome
     }
 

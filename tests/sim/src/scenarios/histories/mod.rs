@@ -1,4 +1,5 @@
-//! Checker E over hot rows, asynchronous commits and all isolation levels, on primaries that fail over and on their standbys.
+//! Checker E over hot rows, constraints, advisory locks, asynchronous commits and all isolation levels, on primaries that fail over and
+//! on their standbys.
 //!
 //! The computes are the real ones. The log and the page server are those of `alluvium_compute::testing`, so that a seed's time goes
 //! to transactions. The log is far enough away for a row to take several commits in one round trip.
@@ -8,7 +9,7 @@ mod link;
 mod session;
 pub mod vectors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use alluvium_base::store::{Store, TransactionOptions};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_history::{History, Outcome};
+use alluvium_history::{History, Losses, Outcome};
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, TreeId};
@@ -66,6 +67,34 @@ pub struct Histories {
     pub older_safe_snapshots: u64,
     /// Failovers to the standby. The others start a new process.
     pub promotions: u64,
+    /// Checks of foreign keys that found a commit which other transactions could not see yet.
+    pub undurable_parents_found: u64,
+    /// Those that were followed by a statement on the parent.
+    pub undurable_parents_reread: u64,
+    /// Inserts that failed because of such a commit.
+    pub undurable_duplicates: u64,
+    /// Inserts that ON CONFLICT DO NOTHING skipped because of such a commit.
+    pub undurable_conflicts_skipped: u64,
+    /// Violations of constraints that were rolled back to a savepoint.
+    pub caught_errors: u64,
+    /// Advisory locks of transactions that were requested before the former holder's commit was visible.
+    pub transaction_locks_handed_over: u64,
+    /// The same for advisory locks of sessions.
+    pub session_locks_handed_over: u64,
+    /// Advisory locks that a session released before its own commit was visible.
+    pub unlocks_before_visible: u64,
+    /// Results that were held back until a commit was visible.
+    pub results_waited: u64,
+    /// Results that were never sent, because that commit may have been lost.
+    pub results_withdrawn: u64,
+    /// Errors that were held back until a commit was visible.
+    pub errors_waited: u64,
+    /// Errors that were never sent, because that commit may have been lost.
+    pub errors_withdrawn: u64,
+    /// Stalls of the log after which the same primary went on.
+    pub passing_stalls: u64,
+    /// Failovers during a stall of the log.
+    pub stalled_failovers: u64,
 }
 
 impl Histories {
@@ -84,6 +113,20 @@ impl Histories {
         "readers_of_lost",
         "older_safe_snapshots",
         "promotions",
+        "undurable_parents_found",
+        "undurable_parents_reread",
+        "undurable_duplicates",
+        "undurable_conflicts_skipped",
+        "caught_errors",
+        "transaction_locks_handed_over",
+        "session_locks_handed_over",
+        "unlocks_before_visible",
+        "results_waited",
+        "results_withdrawn",
+        "errors_waited",
+        "errors_withdrawn",
+        "passing_stalls",
+        "stalled_failovers",
     ];
 }
 
@@ -108,6 +151,12 @@ struct Record {
     counts: Histories,
     now: u64,
     values: u64,
+    /// The lists to which a value was appended.
+    lists: BTreeSet<u64>,
+    /// The number of the newest parent, counted from the first.
+    newest_parent: u64,
+    /// The parents whose key lock has been taken, by node and list.
+    referenced: BTreeSet<(u64, u64)>,
     /// By value: the end of its commit, and the length of the chain of undurable commits that this ended.
     applied: BTreeMap<u64, (Lsn, u64)>,
     /// By node.
@@ -168,7 +217,7 @@ impl Node {
         let (number, sim) = (run.tick(), run.sim.clone());
         let link = match &start {
             Start::Promotion(standby) => standby.link.clone(),
-            _ => Arc::new(Link { run: run.clone(), process: Process::new(&sim, number), is_cut: false.into() }),
+            _ => Arc::new(Link::new(run.clone(), Process::new(&sim, number))),
         };
         if !matches!(start, Start::Standby) {
             run.record.lock().history.primaries.insert(number, number);
@@ -234,11 +283,12 @@ impl Node {
 
     /// Lets a replaced primary go on, if it lives, until its sessions have learnt the outcomes of their commits.
     async fn retire(&self) {
-        let Link { process, is_cut, .. } = &*self.link;
+        let Link { process, is_cut, is_stalled, .. } = &*self.link;
         if process.is_alive() {
             process.resume();
             process.sim.sleep(80).await;
             is_cut.store(false, Ordering::Relaxed);
+            is_stalled.store(false, Ordering::Relaxed);
             self.stop_sessions().await;
             process.end();
         }
@@ -266,20 +316,27 @@ async fn simulate(seed: u64) -> Histories {
     let last = reader.call(session::read_all).await;
     let changes = reader.call(feed::read_all).await;
     let record = std::mem::take(&mut *run.record.lock());
+    // A lost update also makes the feed differ from the rows, but the history's check names the cause.
+    let losses = check_history(&record.history, &last);
     feed::check(&record, &changes, &last);
-    check(record, &last, primary.number)
+    count_losses(record, &losses, primary.number)
 }
 
 /// Runs a standby beside the primary for a while, and returns the next primary.
 async fn fail_over(run: &Arc<Run>, primary: &Node) -> Arc<Node> {
     let standby = Node::start(run, Start::Standby).await;
     standby.start_sessions();
-    run.sim.sleep(200 + run.below(400)).await;
+    // Stalls lengthen a seed, and the checks of a vector index are too slow for that.
+    if run.vectors.get().is_some() {
+        run.sim.sleep(200 + run.below(400)).await;
+    } else {
+        serve_with_stalls(run, primary).await;
+    }
     match run.below(5) {
         0 => primary.link.process.end(),
         1 => primary.link.process.pause_until(u64::MAX),
         2 | 3 => primary.link.is_cut.store(true, Ordering::Relaxed),
-        // The takeover is a mistake.
+        // Unless the log has stalled, the takeover is a mistake.
         _ => {}
     }
     run.sim.sleep(run.below(100)).await;
@@ -297,16 +354,43 @@ async fn fail_over(run: &Arc<Run>, primary: &Node) -> Arc<Node> {
     next
 }
 
-/// `shut_down`: the primary that has ended in good order, and so may have lost nothing.
-fn check(record: Record, last: &BTreeMap<u64, Vec<u64>>, shut_down: u64) -> Histories {
-    let Record { history, mut counts, .. } = record;
+/// Lets the sessions work for a while. The log may stall and go on, and may be stalled when this returns.
+async fn serve_with_stalls(run: &Run, primary: &Node) {
+    run.sim.sleep(100 + run.below(200)).await;
+    if run.below(2) == 0 {
+        primary.link.is_stalled.store(true, Ordering::Relaxed);
+        run.sim.sleep(20 + run.below(130)).await;
+        primary.link.is_stalled.store(false, Ordering::Relaxed);
+        run.record.lock().counts.passing_stalls += 1;
+    }
+    run.sim.sleep(100 + run.below(200)).await;
+    // The commits of the stall form a tail that the sessions can read for a while, and that the failover mostly loses.
+    if run.below(2) == 0 {
+        primary.link.is_stalled.store(true, Ordering::Relaxed);
+        run.sim.sleep(20 + run.below(80)).await;
+        run.record.lock().counts.stalled_failovers += 1;
+    }
+}
+
+/// Checks the history against the `last` lists. Panics if it has an anomaly, and prints one finding of each kind.
+fn check_history(history: &History, last: &BTreeMap<u64, Vec<u64>>) -> Losses {
     let losses = history.check_losses(last);
     if let Some(first) = losses.findings.first() {
+        for kind in losses.findings.chunk_by(|one, next| one.anomaly == next.anomaly) {
+            eprintln!("{} of this kind: {}", kind.len(), kind[0]);
+        }
         for place in first.transactions.iter().take(8) {
             eprintln!("transaction {place}: {:?}", history.transactions[*place]);
         }
         panic!("{first}, and {} more", losses.findings.len() - 1);
     }
+    assert!(last.values().any(|list| !list.is_empty()), "nothing was committed");
+    losses
+}
+
+/// Completes the seed's counts. `shut_down` is the primary that has ended in good order, and so may have lost nothing.
+fn count_losses(record: Record, losses: &Losses, shut_down: u64) -> Histories {
+    let Record { history, mut counts, .. } = record;
     for lost in losses.commits.iter().map(|place| &history.transactions[*place]) {
         assert_ne!(lost.primary, shut_down, "a clean shutdown has lost {lost:?}");
         match lost.outcome {
@@ -314,7 +398,6 @@ fn check(record: Record, last: &BTreeMap<u64, Vec<u64>>, shut_down: u64) -> Hist
             _ => counts.lost_unacknowledged += 1,
         }
     }
-    assert!(last.values().any(|list| !list.is_empty()), "nothing was committed");
     let trace = crc32fast::hash(format!("{history:?}").as_bytes());
     Histories { trace, readers_of_lost: losses.readers.len() as u64, ..counts }
 }
