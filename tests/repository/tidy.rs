@@ -32,7 +32,6 @@ const CRATES: &[&str] = &[
     "compute/columnar",
     "compute/engine",
     "compute/failover",
-    "compute/fiber",
     "compute/wire",
     "compute/replication",
     "control/import",
@@ -338,36 +337,6 @@ fn crates_lack_what_they_promise_to_lack() {
         }
     }
     report("absences that ARCHITECTURE.md promises", &offenders);
-}
-
-/// A fiber that blocks its thread stops the other statements there, and it may be waiting for one of them.
-#[test]
-fn statements_lock_and_wait_only_as_fibers_can() {
-    const FOLDERS: [&str; 4] = ["sql/", "compute/engine/src/", "compute/columnar/src/", "compute/wire/src/"];
-    const BLOCKING: [&str; 6] =
-        ["parking_lot", "sync::Mutex", "sync::RwLock", "sync::Condvar", "thread::park", "thread::sleep"];
-    // The waits themselves, and code that runs only on threads of its own.
-    const EXEMPT: [&str; 4] = [
-        "sql/base/src/fiber/",
-        "sql/session/src/monitoring/advisor/verify.rs",
-        "compute/engine/src/threads.rs",
-        "compute/wire/src/watchdog.rs",
-    ];
-    let is_in = |path: &str, places: &[&str]| places.iter().any(|place| path.starts_with(place));
-    let mut offenders = Vec::new();
-    for (path, text) in texts(&[".rs"]) {
-        if is_test(&path) || !is_in(&path, &FOLDERS) || is_in(&path, &EXEMPT) {
-            continue;
-        }
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        for (number, line) in code.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {
-            // Loom's wrappers, and locks that are awaited, block no thread.
-            let is_other = ["loom::", "crate::sync::", "tokio::sync::"].iter().any(|other| line.contains(other));
-            let found = BLOCKING.iter().filter(|word| !is_other && line.contains(**word));
-            offenders.extend(found.map(|word| format!("{path}:{}: {word}", number + 1)));
-        }
-    }
-    report("statements lock and wait by `alluvium_base::fiber`", &offenders);
 }
 
 #[test]

@@ -16,5 +16,5 @@ pub(crate) mod privileges;
 pub(crate) mod query_forms;
 pub(crate) mod replay;
 pub(crate) mod routines;
-pub(crate) mod shared_threads;
+pub(crate) mod threads;
 pub(crate) mod work_oracle;

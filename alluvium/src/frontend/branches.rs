@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_control::console::advisor::TRIAL_PREFIX;
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
@@ -17,6 +16,7 @@ use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::{Destination, Hosted, OtherBranches};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;

@@ -13,7 +13,7 @@ use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
-use alluvium_wire::{Authentication, OtherBranches, WireConfig, default_statement_threads};
+use alluvium_wire::{Authentication, OtherBranches, WireConfig};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::io::Interest;
@@ -103,7 +103,6 @@ impl Host for PostgresHost {
         let (access, secret) = (arguments.access.opened()?, self.secret.clone());
         let wire = WireConfig {
             max_connections: arguments.max_connections,
-            statement_threads: arguments.statement_threads.map_or_else(default_statement_threads, usize::from),
             tls: access.tls.clone(),
             rules: access.rules.clone(),
             login_limit: access.login_limit.clone(),

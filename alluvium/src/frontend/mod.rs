@@ -53,11 +53,6 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_MAX_CONNECTIONS", default_value_t = 500)]
     pub max_connections: usize,
 
-    /// Maximum number of threads for statements other than point queries; further statements share them. Large read-only queries
-    /// have as many again. Default: four for each core, and at least 32.
-    #[arg(long, env = "ALLUVIUM_STATEMENT_THREADS", value_parser = clap::value_parser!(u16).range(1..))]
-    pub statement_threads: Option<u16>,
-
     #[command(flatten)]
     pub access: AccessArguments,
 

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::fiber::Mutex;
 use alluvium_cluster::Computes;
 use alluvium_columnar::{Fragment, Peer};
 use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
@@ -14,6 +13,7 @@ use alluvium_transport::secret::{Secret, SecretSender};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;

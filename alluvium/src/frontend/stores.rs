@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::supervision::unsupervised;
 use alluvium_cluster::{NamedStore, Refusal, Storage};
 use alluvium_compute::blocking::block_on;
@@ -11,6 +10,7 @@ use alluvium_failover::Clients;
 use alluvium_session::NamedStores;
 use alluvium_storage::object::{Bucket, ObjectStore};
 use alluvium_types::functions::system::ingest::StoreEntry;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::process::shell;

@@ -1,6 +1,6 @@
 //! The system's limit on threads.
 //!
-//! A login, and point work that waits for a page or the log, keep their thread. If the runtime could start no other, the task that
+//! A login, and a statement that waits for a lock, a page or the log, keep their thread. If the runtime could start no other, the task that
 //! they wait for would never run. So the server does not start unless the limit suffices for all connections.
 
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::cgroup;
 
 /// The threads of a compute beside those of its connections, and again those of the process.
 const SPARE_THREADS: usize = 64;
-/// One of the runtime, and one for its fiber or an import.
+/// One of the runtime, and one for a large read or an import.
 const THREADS_PER_CONNECTION: usize = 2;
 /// The sessions of a primary that have no connection: 16 jobs, and 64 subscriptions that each copy two tables.
 const WORKER_SESSIONS: usize = 16 + 64 * 2;

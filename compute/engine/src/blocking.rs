@@ -1,5 +1,4 @@
-//! Blocking waits in synchronous code. On a runtime worker, its other tasks first move to another thread. A
-//! [fiber](alluvium_base::fiber) is suspended instead.
+//! Blocking waits in synchronous code. On a runtime worker, its other tasks first move to another thread.
 //!
 //! **Interrupts.** A cancel, a timeout, the end of the session or of its client must also end waits deep in the engine:
 //! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with `interruptible` for as
@@ -40,7 +39,6 @@ pub(crate) fn waiting(wait: Wait) -> Waiting {
 /// Runs `wait`, which may block the thread for long.
 pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     match Handle::try_current() {
-        _ if alluvium_base::fiber::is_running() => wait(),
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => tokio::task::block_in_place(wait),
         _ => wait(),
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use alluvium_base::catalog_history::CatalogDelta;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
     AdvisoryKey, ChangeFeed, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store,
@@ -19,6 +18,7 @@ use alluvium_storage::commit::Moment;
 use alluvium_storage::page::Page;
 use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -137,7 +137,7 @@ fn assemble_around(
         commit_gate: Default::default(),
         writer_gate: Default::default(),
         backpressure: Backpressure::default(),
-        locks: LockTable::shared(),
+        locks: Arc::new(LockTable::new()),
         moved_rows: MovedRows::default(),
         write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),

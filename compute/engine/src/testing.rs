@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
-use alluvium_base::fiber::Mutex;
 use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::batch::BatchDecoder;
@@ -18,6 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::compute::Compute;

@@ -2,7 +2,7 @@
 //! at a time go on.
 //!
 //! The engine waits in few places, all of them slow: a page, a lock, the log, room. Each goes through here. A thread that
-//! a [`Scheduler`] runs ([`run`]) asks that one; all others wait as threads or [fibers](fiber) do. Nothing else differs: a hot path
+//! a [`Scheduler`] runs ([`run`]) asks that one; all others wait for the operating system. Nothing else differs: a hot path
 //! that does not wait does not come by.
 
 use std::cell::RefCell;
@@ -10,7 +10,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::fiber::{self, Condvar, MutexGuard};
+use parking_lot::{Condvar, MutexGuard};
 use tokio::runtime::Handle;
 
 /// Runs threads one at a time, for simulation.
@@ -40,9 +40,6 @@ fn scheduler() -> Option<Arc<dyn Scheduler>> {
 
 /// Waits for a future. The runtime is never driven by the calling thread alone: others do, or the scheduler.
 pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> F::Output {
-    if fiber::is_running() {
-        return fiber::block_on(future);
-    }
     let Some(scheduler) = scheduler() else { return runtime.block_on(future) };
     let mut output = None;
     scheduler.wait(pin!(async { output = Some(future.await) }));
@@ -53,7 +50,7 @@ pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> F::Output {
 pub(crate) fn sleep(pause: Duration) {
     match scheduler() {
         Some(scheduler) => scheduler.pause(pause),
-        None => fiber::sleep(pause),
+        None => alluvium_base::blocking::sleep(pause),
     }
 }
 

@@ -16,9 +16,9 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
-use alluvium_base::fiber::Mutex;
 use alluvium_session::SessionContext;
 use alluvium_types::text::encoding::Encoding;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::backend;
@@ -149,8 +149,8 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         state.running = Some(encoding);
     }
 
-    /// Ends [`BufferedResponses::lend`]: puts what has not been sent before the new `output`, and returns its length.
-    pub fn take_back(&self, output: &mut Vec<u8>) -> usize {
+    /// Ends [`BufferedResponses::lend`]: puts what has not been sent before the new `output`.
+    pub fn take_back(&self, output: &mut Vec<u8>) {
         let mut state = self.0.lock();
         state.running = None;
         let lent_bytes = state.lent.len();
@@ -165,7 +165,6 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         if state.lent.capacity() > super::limits::IDLE_BUFFER_BYTES {
             state.lent = Vec::new();
         }
-        lent_bytes
     }
 
     /// Whether answers wait for a flush or a release.

@@ -1,12 +1,11 @@
-//! The wrapper around a running statement: interrupts, detection of disconnects, and the catching of panics.
+//! The wrapper around a running statement: its thread, interrupts, detection of disconnects, and the catching of panics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::interrupt::Wait;
+use alluvium_base::interrupt::Announcement;
 use alluvium_base::store::Interrupt;
-use alluvium_fiber::Pool;
 use alluvium_session::SchedulingClass;
 
 use super::client_gone::{self, Watched};
@@ -16,35 +15,38 @@ use super::placement::Placement;
 pub struct Hooks {
     pub interrupt: Arc<Interrupt>,
     pub watched: Option<Arc<Watched>>,
+    pub placement: Arc<Placement>,
     has_panicked: AtomicBool,
-    placement: Arc<Placement>,
-    /// [`NO_POINT_WORK`], or the state of the point work that is running.
-    point_work: Arc<AtomicU8>,
+    /// Whether the work of [`Hooks::run`] is running. A wait at another time is asynchronous, and needs no thread.
+    is_working: Arc<AtomicBool>,
 }
 
-const NO_POINT_WORK: u8 = 0;
-const POINT_WORK_RUNS: u8 = 1;
-/// It has waited for a lock on its task's thread, and the placement counts it.
-const POINT_WORK_HAS_WAITED: u8 = 2;
-
 impl Hooks {
-    /// `before_wait` is called whenever the session is about to wait or to run long.
+    /// `release_answers` is called whenever the session is about to wait or to run long.
     pub fn new(
         interrupt: Arc<Interrupt>,
         watched: Option<Arc<Watched>>,
-        placement: Arc<Placement>,
-        before_wait: Box<dyn Fn() + Send + Sync>,
+        release_answers: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
-        let point_work = Arc::new(AtomicU8::new(NO_POINT_WORK));
-        let (state, counts) = (point_work.clone(), placement.clone());
-        interrupt.set_wait_observer(Box::new(move |wait| {
-            let (from, to, order) = (POINT_WORK_RUNS, POINT_WORK_HAS_WAITED, Ordering::Relaxed);
-            if wait == Some(Wait::Lock) && state.compare_exchange(from, to, order, order).is_ok() {
-                counts.begin_point_wait();
+        let placement = Arc::new(Placement::new(watched.as_ref().map(|watched| watched.socket.clone())));
+        let is_working = Arc::new(AtomicBool::new(false));
+        // The interrupt can outlive the connection, and must not keep its socket open.
+        let weak_placement = Arc::downgrade(&placement);
+        let shared_is_working = is_working.clone();
+        interrupt.set_observer(Box::new(move |announcement| {
+            release_answers();
+            if !shared_is_working.load(Ordering::Relaxed) {
+                return;
             }
-            before_wait();
+            let Some(placement) = weak_placement.upgrade() else { return };
+            match announcement {
+                Announcement::LongWork => placement.give_worker_away(),
+                // The engine waits in a blocking section, which gives the worker away by itself.
+                Announcement::Wait(_) => placement.keep_thread(),
+                Announcement::Output => {}
+            }
         }));
-        Self { interrupt, watched, has_panicked: AtomicBool::new(false), placement, point_work }
+        Self { interrupt, watched, placement, has_panicked: AtomicBool::new(false), is_working }
     }
 
     /// Whether a statement has panicked. The session's state is then unknown, and the connection must be closed.
@@ -60,63 +62,20 @@ impl Hooks {
             .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
     }
 
-    /// Waits, without a thread, for the lock that has suspended a statement. Returns any other error as it is.
-    pub async fn await_lock(&self, error: SqlError) -> Result<()> {
-        if !error.is_suspended() {
-            return Err(error);
-        }
-        let _running = client_gone::running(self.watched.as_ref(), false);
-        self.interrupt.lock_granted().await
-    }
-
-    /// The class by which work is placed. `may_wait` tells whether point work could wait for a lock without being suspended.
+    /// Runs work on a thread that suits its class. Until it is done, interrupts end its waits, and the client is watched.
     #[inline]
-    pub fn place(&self, class: SchedulingClass, may_wait: impl FnOnce() -> bool) -> SchedulingClass {
-        let leaves_task = class == SchedulingClass::Point && self.placement.is_crowded() && may_wait();
-        if leaves_task { SchedulingClass::Normal } else { class }
-    }
-
-    /// Runs point work on this thread, and other work where the [`Placement`] says. Until it is done, interrupts end its waits, and
-    /// the client is watched.
-    #[inline]
-    pub async fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        if class == SchedulingClass::Point {
-            return self.run_point(work);
+    pub async fn run<T>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        if class != SchedulingClass::Point {
+            self.interrupt.announce_output();
         }
-        let _running = client_gone::running(self.watched.as_ref(), false);
-        self.interrupt.announce_wait();
-        let work = || self.supervised(work);
-        if class == SchedulingClass::Bulk {
-            return self.run_on_fiber(&self.placement.bulk, work).await;
-        }
-        match self.placement.permit() {
-            Some(_permit) => tokio::task::block_in_place(work),
-            None => self.run_on_fiber(&self.placement.normal, work).await,
-        }
-    }
-
-    /// [`Hooks::run`] for [`SchedulingClass::Point`].
-    #[inline]
-    pub fn run_point<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        let _running = client_gone::running(self.watched.as_ref(), true);
-        self.point_work.store(POINT_WORK_RUNS, Ordering::Relaxed);
-        let outcome = self.supervised(work);
-        if self.point_work.load(Ordering::Relaxed) == POINT_WORK_HAS_WAITED {
-            self.placement.end_point_wait();
-        }
-        self.point_work.store(NO_POINT_WORK, Ordering::Relaxed);
-        outcome
-    }
-
-    async fn run_on_fiber<T: Send>(&self, pool: &Pool, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        // SAFETY: it is awaited in place, and so are its callers, up to `Connection::run`, which owns all that the work borrows.
-        Box::pin(unsafe { pool.run(&self.interrupt, work) }).await?
-    }
-
-    #[inline]
-    fn supervised<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.placement.move_for(class).await?;
+        let _running = client_gone::running(self.watched.as_ref(), self.placement.is_on_worker());
         let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
-        alluvium_base::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
+        self.interrupt.begin_work();
+        self.is_working.store(true, Ordering::Relaxed);
+        let outcome = alluvium_base::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work));
+        self.is_working.store(false, Ordering::Relaxed);
+        outcome
     }
 }
 

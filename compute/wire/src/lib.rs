@@ -12,11 +12,10 @@
 //! - A commit is durable before the message that reports it enters the output buffer.
 //! - A finished answer of a pipeline is held back only while later statements neither wait nor may run long
 //!   (`compute/wire/src/held_answers.rs`).
-//! - Point work runs on the connection's task. Other work runs in a blocking section or on a fiber, so that the number of threads does
-//!   not grow with that of lock waits (`compute/wire/src/placement.rs`). Point work that runs long hands its worker to another thread
-//!   (`compute/wire/src/watchdog.rs`).
-//! - A large read-only query continues on a thread of low priority (`compute/wire/src/hooks.rs`). A transaction that has locked
-//!   or written rows keeps its priority, because others may wait for it.
+//! - A statement runs once. It gives its worker of the runtime away before it waits or runs long (`compute/wire/src/placement/mod.rs`).
+//!   Point work that runs long without saying so is told to (`compute/wire/src/watchdog.rs`).
+//! - A large read-only query continues on a thread of low priority. A transaction that has locked or written rows keeps its
+//!   priority, because others may wait for it.
 //! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
 //!   against `main` before any compute starts (`compute/wire/src/branches.rs`).
 //! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
@@ -40,6 +39,7 @@ mod placement;
 mod proxy;
 mod rows;
 mod scram;
+mod socket;
 mod startup;
 mod tls;
 mod trusted_proxies;
@@ -56,19 +56,18 @@ use std::time::Duration;
 
 pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_session::{AuditEvent, ConnectionRequest, Server, Severity};
 use alluvium_types::text::encoding::Encoding;
 use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};
 use bytes::BytesMut;
-use client_gone::{ClientStream, Watchers};
+use client_gone::Watchers;
 use connection::{Connection, End};
 use logins::Attempt;
-use placement::Placement;
-pub use placement::default_statement_threads;
+use parking_lot::Mutex;
 pub use proxy::proxy_header;
 use rand::Rng;
+use socket::ClientStream;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
 pub use tls::{ClientAuthority, Tls, pinned_connector};
@@ -95,8 +94,6 @@ pub struct WireConfig {
     pub max_connections: usize,
     /// Of these, kept free for superusers.
     pub reserved_connections: usize,
-    /// The most threads for statements other than point work; at least 1. Large read-only queries have as many again.
-    pub statement_threads: usize,
     pub authentication: Authentication,
     /// The access rules, which replace `authentication`.
     pub rules: Option<Arc<RulesFile>>,
@@ -123,7 +120,6 @@ impl Default for WireConfig {
         Self {
             max_connections: 500,
             reserved_connections: 3,
-            statement_threads: default_statement_threads(),
             authentication: Authentication::ScramSha256,
             rules: None,
             login_limit: None,
@@ -153,7 +149,6 @@ struct Front {
     relays: AtomicUsize,
     opening: Openings,
     watchers: Arc<Watchers>,
-    placement: Arc<Placement>,
     proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
 }
@@ -239,7 +234,6 @@ async fn accept(
     let resolving = tokio::spawn(proxies.clone().resolve());
     let front = Arc::new(Front {
         proxies,
-        placement: Arc::new(Placement::new(config.statement_threads)),
         server,
         config,
         sessions: AtomicUsize::new(0),
@@ -301,7 +295,10 @@ impl Front {
     async fn connection(&self, stream: TcpStream, peer: SocketAddr) {
         // Empty when the client is gone already.
         let reached = stream.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
-        let mut stream = Stream::Plain(ClientStream::new(stream));
+        let mut stream = match ClientStream::new(stream) {
+            Ok(stream) => Stream::Plain(stream),
+            Err(error) => return tracing::debug!(%peer, %error, "connection lost before startup"),
+        };
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
         let mut attempt = Attempt { client: peer, names: None, branch: None };
         let opening = self.opening.take();
@@ -334,8 +331,8 @@ impl Front {
         };
         logins::count_accepted();
         let interrupt = &session.context().interrupt;
-        let watched = stream.socket().map(|socket| self.watchers.add(socket, interrupt.clone()));
-        match Connection::new(stream, input, connection_output, session, watched, self.placement.clone()).run().await {
+        let watched = stream.socket().map(|stream| self.watchers.add(stream.socket().clone(), interrupt.clone()));
+        match Connection::new(stream, input, connection_output, session, watched).run().await {
             End::Closed => tracing::debug!(%peer, "connection closed"),
             End::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
             End::Fatal(error) => tracing::info!(%peer, %error, "connection ended"),

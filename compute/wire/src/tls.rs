@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::client_gone::ClientStream;
+use super::socket::ClientStream;
 
 /// A certificate with its key.
 pub struct Tls {

@@ -5,8 +5,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::fiber::Mutex;
 use ipnet::IpNet;
+use parking_lot::Mutex;
 
 /// Interval at which host names are resolved. A container gets another address when it is recreated.
 const RESOLVE_EVERY: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! A thread outside the runtime that protects the process from single sessions.
 //!
 //! - Work that was taken for point work may run long. It would hold a worker of the runtime, and with it timeouts, cancel requests
-//!   and other connections. It is told to hand its worker over.
+//!   and other connections. It is told to give its worker away.
 //! - Idle sessions may keep so much memory that the statements of others fail. The sessions that keep the most are terminated.
 //! - Sessions that have ended may have left compiled definitions in the catalog. They are dropped when memory is short.
 
@@ -20,8 +20,6 @@ const PERIOD: Duration = Duration::from_millis(100);
 const LONGEST_PERIOD: Duration = Duration::from_millis(400);
 /// Rounds between two reports of a shortage of memory.
 const SHORTAGE_ROUNDS: u64 = 5;
-/// The time that another thread gets to take a worker over. If it is too slow, the next round repeats the offer.
-const HAND_OVER: Duration = Duration::from_millis(2);
 
 /// Starts the thread, which ends with the last reference to the sessions.
 pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
@@ -44,7 +42,7 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
 fn round(watchers: &Watchers, runtime: &Handle) -> usize {
     let sessions = watchers.sessions();
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {
-        session.interrupt.note_overdue(hand_over_worker);
+        session.interrupt.note_overdue();
         // A commit in a stalled sync cannot hand over. A new task wakes an idle worker, which then serves sockets and timers.
         runtime.spawn(async {});
     }
@@ -77,10 +75,4 @@ fn terminate_largest(mut sessions: Vec<(usize, &Interrupt)>) {
             interrupt.raise(InterruptReason::Shutdown);
         }
     }
-}
-
-/// A blocking section offers the worker to another thread. Once that has taken it, this thread continues without one.
-#[expect(clippy::disallowed_methods, reason = "the other thread must have time to start")]
-fn hand_over_worker() {
-    tokio::task::block_in_place(|| std::thread::sleep(HAND_OVER));
 }

@@ -232,33 +232,7 @@ pub struct ErrorFields {
 /// Shorthand for results of this crate.
 pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
-/// Stays within the server. RAISE takes no code in lower case.
-const BEYOND_ALLOWANCE: SqlState = SqlState::new("al001");
-const SUSPENDED: SqlState = SqlState::new("al002");
-
 impl SqlError {
-    /// A statement has read more rows than it may where it runs. It is repeated elsewhere, and no client hears of it.
-    #[cold]
-    pub fn beyond_allowance() -> Self {
-        Self::new(BEYOND_ALLOWANCE, "the statement read more rows than estimated")
-    }
-
-    /// Whether this is [`SqlError::beyond_allowance`].
-    pub fn is_beyond_allowance(&self) -> bool {
-        self.state() == BEYOND_ALLOWANCE
-    }
-
-    /// A statement leaves its thread to wait for a lock: see [`crate::suspension`]. No client hears of it.
-    #[cold]
-    pub fn suspended() -> Self {
-        Self::new(SUSPENDED, "the statement is waiting for a lock")
-    }
-
-    /// Whether this is [`SqlError::suspended`].
-    pub fn is_suspended(&self) -> bool {
-        self.state() == SUSPENDED
-    }
-
     /// An error with a SQLSTATE and a primary message.
     #[cold]
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {

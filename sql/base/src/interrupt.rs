@@ -4,17 +4,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::fiber::Mutex;
+use parking_lot::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
 use crate::store::SessionDependencies;
-use crate::suspension::Suspension;
 use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
 
-/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue or
-/// preempted.
+/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
 const EXAMINE: u8 = 1;
 /// The statement is beyond the memory limit.
 const OUT_OF_MEMORY: u8 = 2;
@@ -35,26 +33,33 @@ pub enum InterruptReason {
     ClientGone = 7,
 }
 
-/// The marks by which the retry of a serializable transaction is recognised in another session.
+/// The database and the role of a session. They decide which sessions its turn as a serializable transaction may hold up.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Signature {
+pub struct Login {
     /// The OID of the database.
     pub database: u32,
     /// The OID of the login role.
     pub role: u32,
     /// Whether that role is a superuser.
     pub is_superuser: bool,
-    /// A hash of the login role and the first statement without its literals.
-    pub hash: u64,
-    /// The version of the store's catalog at that statement.
-    pub catalog_version: u64,
+}
+
+/// What a session tells the [observer](Interrupt::set_observer) of its interrupt, which is its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Announcement {
+    /// The client is to get the finished answers and the notices now, without waiting for the running statement.
+    Output,
+    /// The session is about to wait.
+    Wait(Wait),
+    /// The running statement is about to use its thread for more than a fraction of a millisecond.
+    LongWork,
 }
 
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
 pub struct Interrupt {
     /// The session's process number; 0: it belongs to no session.
     process: u32,
-    signature: Mutex<Option<Signature>>,
+    login: Mutex<Option<Login>>,
     reason: AtomicU8,
     /// The memory that the session holds.
     pub(crate) account: Account,
@@ -67,12 +72,11 @@ pub struct Interrupt {
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    wait_observer: OnceLock<Box<dyn Fn(Option<Wait>) + Send + Sync>>,
-    /// The function that the next poll calls, if `is_overdue`.
-    overdue_handler: OnceLock<fn()>,
+    observer: OnceLock<Box<dyn Fn(Announcement) + Send + Sync>>,
+    /// Whether the next poll is to announce long work.
     is_overdue: AtomicBool,
-    /// The state of lock waits that take no thread.
-    pub suspension: Suspension,
+    /// Whether long work has been announced since [`Interrupt::begin_work`].
+    has_run_long: AtomicBool,
     /// The commits on which the session's snapshots and answers depend.
     pub dependencies: SessionDependencies,
     /// The session's counters of reads and writes.
@@ -85,7 +89,7 @@ impl Default for Interrupt {
     fn default() -> Self {
         Self {
             process: 0,
-            signature: Mutex::new(None),
+            login: Mutex::new(None),
             reason: AtomicU8::new(0),
             account: Account::default(),
             wait: AtomicU8::new(0),
@@ -94,10 +98,9 @@ impl Default for Interrupt {
             deadlock_timeout_ms: AtomicU64::new(20),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
-            wait_observer: OnceLock::new(),
-            overdue_handler: OnceLock::new(),
+            observer: OnceLock::new(),
             is_overdue: AtomicBool::new(false),
-            suspension: Suspension::default(),
+            has_run_long: AtomicBool::new(false),
             dependencies: SessionDependencies::default(),
             usage: Usage::default(),
             worker_cpu: OnceLock::new(),
@@ -126,14 +129,14 @@ impl Interrupt {
         self.process
     }
 
-    /// The signature of the session's latest serializable transaction.
-    pub fn signature(&self) -> Option<Signature> {
-        *self.signature.lock()
+    /// The session's login. It is `None` before the first serializable transaction, and for work of no session.
+    pub fn login(&self) -> Option<Login> {
+        *self.login.lock()
     }
 
-    /// Sets the signature, before the transaction takes its snapshot.
-    pub fn set_signature(&self, signature: Signature) {
-        *self.signature.lock() = Some(signature);
+    /// Sets the login, before a serializable transaction takes its snapshot.
+    pub fn set_login(&self, login: Login) {
+        *self.login.lock() = Some(login);
     }
 
     /// The wait event of the running statement.
@@ -145,33 +148,58 @@ impl Interrupt {
     #[inline]
     pub fn set_wait(&self, wait: Option<Wait>) {
         self.wait.store(wait.map_or(0, |wait| wait as u8), Ordering::Relaxed);
-        if wait.is_some() {
-            self.announce_wait();
+        if let Some(wait) = wait {
+            self.announce(Announcement::Wait(wait));
         }
     }
 
-    /// Tells the observer that the session is about to wait, or to run long.
-    pub fn announce_wait(&self) {
-        if let Some(observer) = self.wait_observer.get() {
-            observer(self.wait());
+    /// Sets the function that gets the session's announcements, on the thread that makes them. Later calls change nothing.
+    pub fn set_observer(&self, observer: Box<dyn Fn(Announcement) + Send + Sync>) {
+        let _ = self.observer.set(observer);
+    }
+
+    fn announce(&self, announcement: Announcement) {
+        if let Some(observer) = self.observer.get() {
+            // The observer locks the client's stream. A poll or an allocation of its own must not call it a second time.
+            crate::supervision::unsupervised(|| observer(announcement));
         }
     }
 
-    /// Sets the function that [`Interrupt::announce_wait`] and every wait event call, with the present event. It must not block.
-    /// Later calls change nothing.
-    pub fn set_wait_observer(&self, observer: Box<dyn Fn(Option<Wait>) + Send + Sync>) {
-        let _ = self.wait_observer.set(observer);
+    /// Announces [`Announcement::Output`].
+    pub fn announce_output(&self) {
+        self.announce(Announcement::Output);
     }
 
-    /// Has the statement call `handler` at its next poll, because it has run for longer than was expected. It then continues.
-    pub fn note_overdue(&self, handler: fn()) {
-        self.overdue_handler.get_or_init(|| handler);
+    /// Announces [`Announcement::LongWork`], unless that has been done since [`Interrupt::begin_work`]. The statement then continues
+    /// on the same thread, for which other connections no longer wait.
+    #[inline]
+    pub fn announce_long_work(&self) {
+        if !self.has_run_long() {
+            self.announce_long_work_again();
+        }
+    }
+
+    #[cold]
+    fn announce_long_work_again(&self) {
+        self.has_run_long.store(true, Ordering::Relaxed);
+        self.announce(Announcement::LongWork);
+    }
+
+    /// Begins a piece of work, such as the binding or the execution of a statement. It counts as short until it announces otherwise.
+    #[inline]
+    pub fn begin_work(&self) {
+        self.has_run_long.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether long work has been announced since [`Interrupt::begin_work`].
+    #[inline]
+    pub fn has_run_long(&self) -> bool {
+        self.has_run_long.load(Ordering::Relaxed)
+    }
+
+    /// Makes the statement announce long work at its next poll. Any thread may call it. It neither allocates nor locks.
+    pub fn note_overdue(&self) {
         self.is_overdue.store(true, Ordering::Relaxed);
-        self.request_poll();
-    }
-
-    /// Makes the statement's next poll take the slow path, where a [fiber](crate::fiber) gives way. Neither allocates nor locks.
-    pub fn request_poll(&self) {
         self.replace_state(0, EXAMINE);
     }
 
@@ -230,6 +258,7 @@ impl Interrupt {
     pub fn clear(&self) {
         let cancel = |reason| (reason < InterruptReason::Shutdown as u8).then_some(0);
         let _ = self.reason.fetch_update(Ordering::AcqRel, Ordering::Acquire, cancel);
+        self.is_overdue.store(false, Ordering::Relaxed);
         self.account.begin_statement();
     }
 
@@ -240,6 +269,9 @@ impl Interrupt {
 
     /// Counts memory for the session. Neither allocates nor locks.
     pub(crate) fn charge(&self, bytes: usize) {
+        if bytes >= memory::LARGE_BYTES && !self.has_run_long() {
+            self.note_overdue();
+        }
         if self.account.charge(bytes) {
             self.replace_state(0, EXAMINE);
         }
@@ -268,14 +300,13 @@ impl Interrupt {
     fn check_raised(&self) -> Result<()> {
         if self.replace_state(EXAMINE, 0) {
             if self.is_overdue.swap(false, Ordering::Relaxed) {
-                self.announce_wait();
-                self.overdue_handler.get().into_iter().for_each(|handler| handler());
+                // An earlier announcement may have had no effect, so this one is made in any case.
+                self.announce_long_work_again();
             }
             if self.account.examine() {
                 self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
             }
         }
-        crate::fiber::yield_if_preempted();
         let cancelled = |message| SqlError::new(SqlState::QUERY_CANCELED, message);
         Err(match self.reason() {
             None if self.reason.load(Ordering::Acquire) == OUT_OF_MEMORY => memory::out_of_memory(),

@@ -15,15 +15,16 @@
 //!   and raises the interrupt beyond the memory limit (`sql/base/src/memory/`). So one poll serves cancels, timeouts
 //!   and memory. Code whose time or memory is not linear in its input calls `supervision::poll` in its loop, and code
 //!   that allocates much in one step calls `memory::reserve`. Output functions call `memory::grow`.
-//! - A statement may share its thread with others. It waits and locks only by [`fiber`], which has the rules.
+//! - A statement may begin on a thread that other connections need. Code that is about to take more than a fraction of a millisecond
+//!   calls `Interrupt::announce_long_work`. The waits of [`blocking`] and large allocations do so by themselves.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+pub mod blocking;
 pub mod catalog_history;
 mod condition;
 pub mod error;
-pub mod fiber;
 pub mod interrupt;
 pub mod memory;
 pub mod page_reads;
@@ -36,7 +37,6 @@ pub mod stack;
 pub mod store;
 pub mod striped;
 pub mod supervision;
-pub mod suspension;
 pub mod testing;
 pub mod tree_counters;
 pub mod usage;

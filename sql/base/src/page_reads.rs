@@ -80,12 +80,6 @@ impl ThreadReads {
             wait_us: self.wait_us.get(),
         }
     }
-
-    pub(crate) fn set(&self, reads: PageReads) {
-        self.pages.iter().zip(reads.pages).for_each(|(counter, pages)| counter.set(pages));
-        self.round_trips.set(reads.round_trips);
-        self.wait_us.set(reads.wait_us);
-    }
 }
 
 impl AddAssign for PageReads {

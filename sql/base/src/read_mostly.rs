@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::fiber::Mutex;
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 /// See the module. A change, and also the drop, visits every thread that has ever read such a value. So it suits only
 /// state that lasts as long as a server.

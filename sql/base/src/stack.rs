@@ -22,7 +22,7 @@ const FRAME_FACTOR: usize = if cfg!(debug_assertions) { 4 } else { 1 };
 /// The stack that guarded recursion may use.
 pub const DEPTH_BYTES: usize = FRAME_FACTOR * (64 << 20);
 
-/// Stack of the threads and fibers that run statements. Memory is used only as far as a statement reaches.
+/// Stack of the threads that run statements. Memory is used only as far as a statement reaches.
 pub const STACK_BYTES: usize = 2 * DEPTH_BYTES + DEPTH_BYTES / 4;
 
 /// The stack that stays free on a thread with less than [`DEPTH_BYTES`], for unguarded calls.
@@ -34,10 +34,8 @@ const LEVEL_BYTES: usize = FRAME_FACTOR << 10;
 /// Stack is charged in steps of this size, as optimised code would use it.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The marks of one thread or fiber, as bytes of stack that remain.
+/// The marks of one thread, as bytes of stack that remain.
 pub(crate) struct Depth {
-    /// The lowest address of a fiber's stack; 0 on a thread's own.
-    fiber_end: Cell<usize>,
     /// The limit; 0 until the first check.
     floor: Cell<usize>,
     /// A check takes its slow path below this mark.
@@ -48,16 +46,7 @@ pub(crate) struct Depth {
 
 impl Depth {
     pub const fn new() -> Self {
-        Self { fiber_end: Cell::new(0), floor: Cell::new(0), mark: Cell::new(usize::MAX), charged_bytes: Cell::new(0) }
-    }
-
-    /// Takes the marks of `other`, and returns its own.
-    pub fn replace(&self, other: Depth) -> Depth {
-        self.fiber_end.swap(&other.fiber_end);
-        self.floor.swap(&other.floor);
-        self.mark.swap(&other.mark);
-        self.charged_bytes.swap(&other.charged_bytes);
-        other
+        Self { floor: Cell::new(0), mark: Cell::new(usize::MAX), charged_bytes: Cell::new(0) }
     }
 
     fn floor(&self, remaining: usize) -> usize {
@@ -92,7 +81,7 @@ impl Depth {
     #[cold]
     fn release(&self, interrupt: &Interrupt) {
         interrupt.account.credit(self.charged_bytes.take());
-        let Some(remaining) = remaining_bytes() else { return };
+        let Some(remaining) = stacker::remaining_stack() else { return };
         self.set_mark(remaining);
         let here = (&raw const remaining).addr();
         let start = (here - remaining + RESERVE_BYTES).next_multiple_of(RESERVE_BYTES);
@@ -104,27 +93,10 @@ impl Depth {
     }
 }
 
-/// Starts the marks anew, for the stack of a fiber with this lowest address.
-pub(crate) fn enter_fiber(stack_end: usize) {
-    DEPTH.with(|depth| depth.replace(Depth { fiber_end: Cell::new(stack_end), ..Depth::new() }));
-}
-
-/// The stack below the caller's frame, if the system tells it.
-#[inline]
-fn remaining_bytes() -> Option<usize> {
-    match DEPTH.with(|depth| depth.fiber_end.get()) {
-        0 => stacker::remaining_stack(),
-        end => {
-            let here = std::mem::MaybeUninit::<u8>::uninit();
-            Some(here.as_ptr().addr() - end)
-        }
-    }
-}
-
 /// 54001 when the stack is used up.
 #[inline]
 pub fn check() -> Result<()> {
-    match remaining_bytes() {
+    match stacker::remaining_stack() {
         Some(remaining) if remaining < DEPTH.with(|depth| depth.mark.get()) => {
             DEPTH.with(|depth| depth.descend(remaining))
         }
@@ -136,7 +108,7 @@ pub fn check() -> Result<()> {
 #[inline]
 pub fn room_for(levels: usize) -> Result<()> {
     let needed = |remaining| DEPTH.with(|depth| depth.floor(remaining)) + levels.saturating_mul(LEVEL_BYTES);
-    match remaining_bytes() {
+    match stacker::remaining_stack() {
         Some(remaining) if remaining < needed(remaining) => Err(exhausted()),
         _ => Ok(()),
     }

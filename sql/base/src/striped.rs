@@ -1,6 +1,6 @@
 //! [`Striped`]: state that each session changes under a mutex that few others use. Rare readers visit all stripes.
 
-use crate::fiber::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Sessions whose process numbers differ by a multiple of this share a stripe.
 const STRIPES: usize = 128;

@@ -1,17 +1,14 @@
 //! The statement that a thread works for. The allocator, the stack guard and functions over values have no context to ask.
 //!
 //! This is the only thread-local state of the SQL engine. It lasts for one call of [`supervise`], so a statement can change its
-//! thread between calls. It decides when work stops and what it is charged, and never what the work computes. A
-//! [fiber] takes all of it along when it is suspended.
+//! thread between calls. It decides when work stops and what it is charged, and never what the work computes.
 
 use std::cell::{Cell, RefCell};
-use std::ptr::NonNull;
 use std::sync::Arc;
 
 use crate::error::Result;
-use crate::fiber::{self, Fiber};
 use crate::interrupt::Interrupt;
-use crate::page_reads::{PageReads, ThreadReads};
+use crate::page_reads::ThreadReads;
 use crate::stack::{self, Depth};
 
 thread_local! {
@@ -20,44 +17,10 @@ thread_local! {
     pub(crate) static DEPTH: Depth = const { Depth::new() };
     /// The interrupt that ends waits for pages, memory and the log. It also applies to [`unsupervised`] work.
     static WAITS: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
-    pub(crate) static FIBER: Cell<Option<NonNull<dyn Fiber>>> = const { Cell::new(None) };
     /// The page reads of this thread. Only differences have a meaning.
     pub static PAGE_READS: ThreadReads = const { ThreadReads::new() };
     /// The bytes that this thread has appended to the log, and that backpressure has not yet delayed it for.
     pub static LOG_DEBT_BYTES: Cell<u64> = const { Cell::new(0) };
-}
-
-/// The thread-local state of a fiber that is not running.
-pub(crate) struct SavedLocals {
-    current: *const Interrupt,
-    depth: Depth,
-    waits: Option<Arc<Interrupt>>,
-    fiber: Option<NonNull<dyn Fiber>>,
-    page_reads: PageReads,
-    log_debt_bytes: u64,
-}
-
-impl SavedLocals {
-    /// Leaves the thread as one that runs no statement.
-    pub fn take() -> Self {
-        Self {
-            current: CURRENT.replace(std::ptr::null()),
-            depth: DEPTH.with(|depth| depth.replace(Depth::new())),
-            waits: WAITS.take(),
-            fiber: FIBER.take(),
-            page_reads: PAGE_READS.with(ThreadReads::get),
-            log_debt_bytes: LOG_DEBT_BYTES.take(),
-        }
-    }
-
-    pub fn restore(self) {
-        CURRENT.set(self.current);
-        DEPTH.with(|depth| depth.replace(self.depth));
-        WAITS.set(self.waits);
-        FIBER.set(self.fiber);
-        PAGE_READS.with(|reads| reads.set(self.page_reads));
-        LOG_DEBT_BYTES.set(self.log_debt_bytes);
-    }
 }
 
 /// Runs work for the session of `interrupt`: its memory counts for that session, and [`poll`] reads that interrupt.
@@ -108,6 +71,11 @@ pub fn poll() -> Result<()> {
     }
 }
 
+/// Calls [`Interrupt::announce_long_work`] for this thread's statement, if there is one.
+pub fn announce_long_work() {
+    with_current(Interrupt::announce_long_work);
+}
+
 /// Begins a level of a recursion that may also take long: [`stack::check`] and [`poll`].
 #[inline]
 pub fn descend() -> Result<()> {
@@ -135,11 +103,9 @@ pub fn shielded() -> Scope {
     Scope(WAITS.with(|current| current.borrow_mut().take()))
 }
 
-/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised. A fiber may be preempted here even in
-/// [`shielded`] work.
+/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised.
 pub fn check_interrupt() -> Result<()> {
-    fiber::yield_if_preempted();
-    // The check may suspend a fiber, so the borrow ends before it.
+    // The check may call the session's observer, so the borrow ends before it.
     let raised = WAITS.with_borrow(|current| current.as_ref().filter(|interrupt| interrupt.is_raised()).cloned());
     raised.map_or(Ok(()), |interrupt| interrupt.check())
 }

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::read_mostly::ReadMostly;
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 use alluvium_base::supervision::unsupervised;
@@ -22,6 +21,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use bytes::Bytes;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::persistence::counter::OidAllocator;
 use super::persistence::object::{Object, ObjectKey, decode_row};

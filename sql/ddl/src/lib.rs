@@ -51,7 +51,6 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{
     CatalogChanges, CatalogManager, EventTrigger, Oid, Publication, Subscription, TemporaryObjects,
@@ -61,6 +60,7 @@ use alluvium_executor::{OperatorMemory, StatementRunner};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 use alluvium_types::functions::EvalContext;
+use parking_lot::Mutex;
 
 pub use self::catalog_update::{WritableColumn, update_catalog};
 pub use self::drop::temporary::repair_temporary_objects;

@@ -268,8 +268,6 @@ impl<'a> DdlTransaction<'a> {
             return if only_uses || is_temporary_oid(oid) { Ok(()) } else { self.require_primary() };
         }
         self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block)?;
-        // A suspension would roll the statement back, and so release this lock.
-        self.context.transaction.interrupt().suspension.forbid();
         Ok(())
     }
 

@@ -20,6 +20,9 @@ use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext, Written};
 use crate::tally::Tally;
 
+/// The rows that searches may read on a thread that other connections need. They take about a tenth of a millisecond.
+const MAX_QUICK_ROWS: u32 = 256;
+
 /// How many places of each kind a compiled plan has.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shape {
@@ -94,8 +97,8 @@ pub(crate) struct Context {
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
-    /// Rows that searches may still read.
-    pub(super) allowance: Cell<u32>,
+    /// The rows that searches have read, up to one more than [`MAX_QUICK_ROWS`].
+    searched_rows: Cell<u32>,
     /// Whether it calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
     /// See [`Shape::allows_read_ahead`].
@@ -132,7 +135,7 @@ impl Context {
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),
-            allowance: Cell::new(u32::MAX),
+            searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
@@ -163,7 +166,7 @@ impl Context {
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),
-            allowance: Cell::new(u32::MAX),
+            searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
@@ -218,19 +221,17 @@ impl Context {
         self.exec().statement.interrupt().check()
     }
 
-    /// A search has read one more row. An error where that is more than the statement may.
+    /// Counts a row that a search has read. The plan may have taken the search for a short one, so the row after
+    /// [`MAX_QUICK_ROWS`] announces long work.
     #[inline]
-    pub(crate) fn spend(&self) -> Result<()> {
-        match self.allowance.get() {
-            u32::MAX => Ok(()),
-            0 => {
-                self.tally.void();
-                Err(SqlError::beyond_allowance())
-            }
-            rows => {
-                self.allowance.set(rows - 1);
-                Ok(())
-            }
+    pub(crate) fn count_searched_row(&self) {
+        let rows = self.searched_rows.get();
+        if rows > MAX_QUICK_ROWS {
+            return;
+        }
+        self.searched_rows.set(rows + 1);
+        if rows == MAX_QUICK_ROWS {
+            self.statement().interrupt().announce_long_work();
         }
     }
 

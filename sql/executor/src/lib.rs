@@ -45,7 +45,7 @@
 //!   named table; constraints, indexes and row triggers are the member's (`sql/executor/src/row_writer/members.rs`).
 //! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
 //!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers
-//!   reads whole rows, holds none back and never starts on a socket thread.
+//!   reads whole rows, holds none back and is never point work.
 //! - The changes of published tables are captured as their rows are written (`sql/executor/src/capture/mod.rs`).
 //! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
 //! - Operators read ahead only after a cache miss, and only inputs without side effects
@@ -181,7 +181,6 @@ pub struct Execution {
     context: Box<Context>,
     root: Box<dyn Operator>,
     modifies: bool,
-    prepared: Arc<Prepared>,
     /// Ends after the operators and their scans are gone.
     owned: Option<OpenStatement>,
 }
@@ -200,7 +199,7 @@ impl Execution {
         }
         let context = Box::new(Context::new(context, &prepared.shape, instrumented));
         let root = prepared.root.open(&context);
-        Ok(Self { context, root, modifies: prepared.modifies, prepared, owned: None })
+        Ok(Self { context, root, modifies: prepared.modifies, owned: None })
     }
 
     /// Makes the execution the owner of its statement, which then ends with it.
@@ -222,11 +221,6 @@ impl Execution {
         eval
     }
 
-    /// Lets searches read so many rows from now on. One more is an error: see `SqlError::is_beyond_allowance`.
-    pub fn allow(&self, rows: u32) {
-        self.context.allowance.set(rows);
-    }
-
     /// Puts the next row into `row` (whatever it held is replaced); false at the end. INSERT, UPDATE and
     /// DELETE without RETURNING do all their work in the first call, which gives false. After an error the
     /// execution must be dropped and its statement discarded.
@@ -236,18 +230,6 @@ impl Execution {
         }
         self.context.finish_references()?;
         Ok(false)
-    }
-
-    /// Undoes the writes of an execution that owns its statement, and returns to before its first row. Snapshot and locks stay.
-    pub fn restart(&mut self) -> Result<()> {
-        let statement = self.owned.as_mut().expect("the execution owns its statement");
-        statement.restart()?;
-        self.context.tally.void();
-        let exec = ExecContext { statement: statement.handle(), ..self.context.exec().clone() };
-        let context = Box::new(Context::new(exec, &self.prepared.shape, false));
-        self.root = self.prepared.root.open(&context);
-        self.context = context;
-        Ok(())
     }
 
     /// Runs to the end; [`Execution::complete`] must follow. The rows are kept, so all work is done whatever the client reads of them.
@@ -264,7 +246,6 @@ impl Execution {
     /// Keeps the writes of an execution that owns its statement and has run out, and runs the referential actions.
     pub fn complete(mut self) -> Result<()> {
         let statement = self.owned.take().expect("the execution owns its statement");
-        statement.interrupt().suspension.forbid();
         self.finish(statement).map(drop)
     }
 

@@ -27,7 +27,6 @@ pub(crate) struct Tally {
     first_path: Cell<AccessPath>,
     first: RefCell<Counters>,
     others: RefCell<Option<Box<Others>>>,
-    is_void: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -130,18 +129,13 @@ impl Tally {
         }
         result
     }
-
-    /// Discards all counts, because the statement will run again from its beginning.
-    pub(crate) fn void(&self) {
-        self.is_void.set(true);
-    }
 }
 
 impl Drop for Tally {
     #[inline]
     fn drop(&mut self) {
         let path = self.first_path.get();
-        let Some(session) = self.session.as_ref().filter(|_| path.table != 0 && !self.is_void.get()) else { return };
+        let Some(session) = self.session.as_ref().filter(|_| path.table != 0) else { return };
         session.usage.add(path, self.first.get_mut());
         if let Some(others) = self.others.get_mut() {
             others.paths.iter().for_each(|(path, counters)| session.usage.add(*path, counters));

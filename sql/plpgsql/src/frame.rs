@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_syntax::ast::{PlPlace, PlQuery, PlQueryId};
+use parking_lot::Mutex;
 
 use crate::Instance;
 

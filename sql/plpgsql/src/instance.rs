@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_planner::binder::{VariableConflict, data_type_of};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{PlTarget, PlType, PlVariable, QualifiedName, RaiseLevel};
 use alluvium_types::functions::strings::collation::{is_collatable, not_collatable};
 use alluvium_types::{BaseType, DataType, RowType};
+use parking_lot::Mutex;
 
 use crate::interpreter::Options;
 use crate::planned::Planned;

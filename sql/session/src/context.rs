@@ -1,12 +1,10 @@
 //! [`SessionContext`]: the session state shared by statements, functions and system views.
 
-use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{MappedMutexGuard, Mutex, MutexGuard};
-use alluvium_base::interrupt::{Interrupt, Signature};
+use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
 use alluvium_settings::{SettingRole, Settings};
@@ -14,6 +12,7 @@ use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::monitoring::usage::Source;
 use super::notifications::{Announcements, Inbox};
@@ -42,7 +41,6 @@ pub struct SessionContext {
     pub database: Oid,
     /// Values that this session took from sequences.
     pub sequences: Mutex<SequenceSession>,
-    pub(super) drawn: Mutex<super::statements::restart::DrawnValues>,
     /// Catalog changes of the current transaction, and the definitions of temporary objects.
     pub changes: Mutex<CatalogChanges>,
     /// The temporary schema and its ON COMMIT actions.
@@ -95,8 +93,6 @@ pub struct SessionContext {
     pub(super) heavy: AtomicBool,
     /// The steps of vector indexes that the transaction owes. It is heavy if there are any.
     pub(super) owed_steps: Mutex<crate::maintenance::vector_indexes::OwedSteps>,
-    /// Whether a statement is running on a socket thread.
-    pub(super) is_quick: AtomicBool,
     /// Whether the session replays a recorded statement, whose names may have come to mean other objects.
     pub(super) is_replay: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
@@ -180,7 +176,6 @@ impl SessionContext {
             own,
             heavy: AtomicBool::new(false),
             owed_steps: Mutex::default(),
-            is_quick: AtomicBool::new(false),
             is_replay: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             tid_aliases: OnceLock::new(),
@@ -200,7 +195,6 @@ impl SessionContext {
             frames: Default::default(),
             database,
             sequences: Mutex::default(),
-            drawn: Mutex::default(),
             changes: Mutex::default(),
             state: Mutex::default(),
             notices: Mutex::default(),
@@ -519,20 +513,11 @@ impl SessionContext {
         }
     }
 
-    /// Sets the [`Signature`] of a serializable transaction whose first statement is running.
+    /// Tells the store the session's [`Login`], before a serializable transaction takes its snapshot.
     #[cold]
-    pub(super) fn sign_transaction(&self) {
-        let query = self.activity.now.lock().query.clone();
-        let marks = (self.login_role.oid, alluvium_syntax::without_literals(&query));
-        let hash = foldhash::quality::FixedState::default().hash_one(marks);
-        let catalog_version = self.server.store.catalog_version();
-        self.interrupt.set_signature(Signature {
-            database: self.database,
-            role: self.login_role.oid,
-            is_superuser: self.login_role.superuser,
-            hash,
-            catalog_version,
-        });
+    pub(super) fn identify_transaction(&self) {
+        let role = &self.login_role;
+        self.interrupt.set_login(Login { database: self.database, role: role.oid, is_superuser: role.superuser });
     }
 
     /// Whether the client has asked for notices of a severity.
@@ -553,13 +538,12 @@ impl SessionContext {
         if !self.is_sent(severity) {
             return;
         }
-        self.interrupt.suspension.forbid();
         if !self.discards_notices.load(Ordering::Relaxed) {
             // The exception for the next holder of a lock does not cover notices.
             self.interrupt.dependencies.require_all();
             self.queue_notice(severity, &notice);
             // The connection then sends what it has for the client, this notice included.
-            self.interrupt.announce_wait();
+            self.interrupt.announce_output();
         }
     }
 

@@ -13,7 +13,6 @@
 //! Statements are planned and run by the runner (`runner`), which statements can call again.
 //!
 //! Calls block (locks, page misses, long statements): see [`Session::scheduling_class`].
-//! Most lock waits need not: see [`Session::suspend_lock_waits`].
 //!
 //! # Invariants
 //!
@@ -27,8 +26,8 @@
 //! - The statements of a VOLATILE routine each have a snapshot; those of any other borrow the caller's statement and
 //!   cannot write (`sql/session/src/nested/mod.rs`). Only a DO or CALL of the client has the session, so only there can a
 //!   transaction end. The cursors of its loops then keep their remaining rows.
-//! - Every routine runs in a frame with its role and settings (`sql/session/src/routines/frame.rs`), and never on a
-//!   socket thread. A STABLE or IMMUTABLE one reads through its caller's statement. CALL evaluates its arguments in a
+//! - Every routine runs in a frame with its role and settings (`sql/session/src/routines/frame.rs`), and announces
+//!   long work. A STABLE or IMMUTABLE one reads through its caller's statement. CALL evaluates its arguments in a
 //!   query that ends before the procedure begins (`sql/session/src/nested/call.rs`).
 //! - A query runs only as far as rows are fetched, and keeps its statement until its portal closes. DDL on a table that
 //!   an open query of the same session reads gets 55006.
@@ -141,7 +140,7 @@ pub struct Server {
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
     subscription_monitors: replication::subscriptions::status::Monitors,
     /// The jobs of `pg_cron`, as the scheduler has last read them.
-    jobs: alluvium_base::fiber::Mutex<Arc<Vec<JobStatus>>>,
+    jobs: parking_lot::Mutex<Arc<Vec<JobStatus>>>,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -272,9 +271,6 @@ pub struct Session {
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
     deferrable: Option<bool>,
-    /// Rows that searches of the statement that begins now may read.
-    allowance: u32,
-    restart: statements::restart::Restart,
     /// The receipt that each commit writes, if the session runs a job.
     receipt: Option<Box<jobs::receipt::Receipt>>,
     /// The running request, if its end may have to be logged.
@@ -308,7 +304,6 @@ impl Session {
     pub fn close(&mut self) {
         self.receipt = None;
         self.count_without_commit();
-        self.end_attempts();
         self.portals.clear();
         self.context.cursors.retain(|_| false);
         self.copy_in = None;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
@@ -26,7 +26,6 @@ use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
-use super::statements::restart::is_repeatable;
 use super::transactions::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext};
 
@@ -60,15 +59,12 @@ impl SessionFunctions for SessionContext {
     }
 
     fn call(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-        if !is_repeatable(function) {
-            self.interrupt.suspension.forbid();
-        }
         match (function, args) {
             (F::Nextval, [Datum::Oid(oid)]) => {
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Update])?;
-                self.draw(*oid, || self.nextval(*oid)).map(Datum::Int8)
+                self.nextval(*oid).map(Datum::Int8)
             }
-            (F::IdentityNextval, [Datum::Oid(oid)]) => self.draw(*oid, || self.nextval(*oid)).map(Datum::Int8),
+            (F::IdentityNextval, [Datum::Oid(oid)]) => self.nextval(*oid).map(Datum::Int8),
             (F::Currval, [Datum::Oid(oid)]) => {
                 let sequence = self.sequence(*oid)?;
                 self.require_on_sequence(*oid, &[Privilege::Usage, Privilege::Select])?;
@@ -254,7 +250,6 @@ impl SessionFunctions for SessionContext {
     }
 
     fn generator(&self) -> Option<&alluvium_types::functions::Generator> {
-        self.interrupt.suspension.forbid();
         Some(&self.generator)
     }
 
@@ -478,7 +473,7 @@ impl SessionContext {
             return Ok(Datum::text(""));
         }
         let _wait = self.interrupt.waiting(alluvium_base::interrupt::Wait::Sleep);
-        let waker = fiber::waker();
+        let waker = blocking::waker();
         self.interrupt.set_waker(Some(Box::new(move || waker.wake_by_ref())));
         let microseconds = |seconds: f64| (seconds * 1e6) as i64;
         let end_us = (self.server.clock)().saturating_add(microseconds(seconds));
@@ -488,7 +483,7 @@ impl SessionContext {
             }
             let left_us = end_us.saturating_sub((self.server.clock)());
             match u64::try_from(left_us) {
-                Ok(left_us) if left_us > 0 => fiber::park(std::time::Duration::from_micros(left_us)),
+                Ok(left_us) if left_us > 0 => blocking::park(std::time::Duration::from_micros(left_us)),
                 _ => break Ok(Datum::text("")),
             }
         };

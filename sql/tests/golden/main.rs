@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, Transaction, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
@@ -27,6 +26,7 @@ use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Row, text};
+use parking_lot::Mutex;
 
 /// A connection, as far as scripts need one.
 struct Client {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
@@ -17,6 +16,7 @@ use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Row, text};
+use parking_lot::Mutex;
 
 pub struct Engine {
     store: Arc<dyn Store>,

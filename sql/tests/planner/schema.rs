@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects};
@@ -15,6 +14,7 @@ use alluvium_syntax::parse;
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use parking_lot::Mutex;
 
 /// A database to plan against.
 pub struct Database {

@@ -7,10 +7,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Weak};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::InterruptReason;
 use alluvium_base::testing::MemoryStore;
 use alluvium_session::{Server, Session, SessionContext};
+use parking_lot::Mutex;
 
 use super::{answer, connect};
 

@@ -149,13 +149,6 @@ pub async fn play(script: &str, target: Target<'_>) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn outcomes_are_the_same_when_all_statements_share_a_thread() {
-    for name in ["constraints", "open_cursors", "rechecks", "serializable"] {
-        run_with(name, &["--statement-threads", "1"]).await.0.stop();
-    }
-}
-
-#[tokio::test]
 async fn writers_follow_a_row_to_its_new_primary_key() {
     run("moved_rows").await.0.stop();
 }

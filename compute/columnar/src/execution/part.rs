@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{self, Mutex};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_base::priority::lower_priority;
 use alluvium_base::store::Interrupt;
@@ -25,6 +25,7 @@ use datafusion_execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion_physical_plan::{ExecutionPlan, execute_stream};
 use futures::{FutureExt, StreamExt};
 use metrics::counter;
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
@@ -367,15 +368,14 @@ impl Batches {
 /// Waits for a future, until the statement is interrupted. The caller is parked rather than woken by the runtime's timers, which stand
 /// still while all of its threads are busy.
 pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
-    // A fiber uses the runtime of its carrier: the guard is state of the thread, and must not be held across a suspension.
-    let _runtime = (!fiber::is_running()).then(|| runtime.enter());
-    let waker = fiber::waker();
+    let _runtime = runtime.enter();
+    let waker = blocking::waker();
     let mut future = std::pin::pin!(unconstrained(future));
     loop {
         interrupt.check()?;
         if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Ok(done);
         }
-        fiber::park(INTERRUPT_POLL);
+        blocking::park(INTERRUPT_POLL);
     }
 }

@@ -5,13 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
-use alluvium_base::fiber::Mutex;
 use alluvium_storage::spill::{BlockFile, BlockPlace, SpillError, SpillSpace};
 use bytes::{Buf, Bytes};
 use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::disk_manager::DiskManager;
 use datafusion_execution::{SpillFile, SpillWriter, TempFileFactory};
 use futures::Stream;
+use parking_lot::Mutex;
 
 /// The size of a block, and so of the buffer of a writer or a reader.
 const BLOCK_BYTES: usize = 128 << 10;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::fiber::Mutex;
 use arrow::array::{Array, ArrayRef, UInt32Array};
 use arrow::compute::{concat, take};
 use arrow::datatypes::{Field, Schema};
 use datafusion_common::Result;
 use datafusion_physical_plan::aggregates::group_values::{GroupValues, new_group_values};
 use datafusion_physical_plan::aggregates::order::GroupClustering;
+use parking_lot::Mutex;
 
 /// Smaller batches are computed as they are.
 const LEAST_ROWS: usize = 64;

@@ -46,25 +46,15 @@ fn failed(error: ObjectError) -> SqlError {
     store_failed("could not write to the object store", &error)
 }
 
-/// Has the tasks of an upload run on `runtime`, also if a fiber waits for it. No poll of an upload suspends the fiber.
-async fn spawning_on<T>(runtime: &Handle, upload: impl Future<Output = T>) -> T {
-    let mut upload = std::pin::pin!(upload);
-    std::future::poll_fn(|context| {
-        let _runtime = runtime.enter();
-        upload.as_mut().poll(context)
-    })
-    .await
-}
-
 impl ExportFile for ExportedObject {
     fn write(&mut self, bytes: &[u8]) -> Result<()> {
         let upload = self.upload.as_mut().expect("not finished yet");
-        wait(&self.runtime, &self.interrupt, spawning_on(&self.runtime, upload.write(bytes)))?.map_err(failed)
+        wait(&self.runtime, &self.interrupt, upload.write(bytes))?.map_err(failed)
     }
 
     fn finish(&mut self) -> Result<()> {
         let upload = self.upload.take().expect("not finished yet");
-        wait(&self.runtime, &self.interrupt, spawning_on(&self.runtime, upload.finish()))?.map_err(failed)
+        wait(&self.runtime, &self.interrupt, upload.finish())?.map_err(failed)
     }
 }
 

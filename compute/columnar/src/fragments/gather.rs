@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{DataFusionError, Result, exec_err};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
@@ -13,6 +12,7 @@ use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::StreamExt;
+use parking_lot::Mutex;
 
 use super::{Fragment, decode_batch};
 

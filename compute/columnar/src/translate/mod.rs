@@ -389,7 +389,7 @@ impl<'s> Translator<'s> {
         match &self.source {
             Source::Nothing => Arc::new(EvalContext::detached()),
             Source::Tables { context, .. } => {
-                // A worker that read the catalog for a shared context could block the statement's thread, with all its fibers.
+                // The catalog is read here, so that no worker of the columnar engine has to wait for it.
                 let eval = EvalContext::clone(&context.eval);
                 eval.types();
                 Arc::new(eval)

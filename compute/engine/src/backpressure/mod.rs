@@ -27,10 +27,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::LogLimit;
 use alluvium_base::supervision::{LOG_DEBT_BYTES, check_interrupt};
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 pub(crate) use watch::Watch;
 
 use crate::blocking::{INTERRUPT_POLL, blocking};

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::RwLock;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use futures::StreamExt;
 use hashbrown::HashMap;
+use parking_lot::RwLock;
 use tokio::time::timeout;
 
 /// More log than this is not read for it.

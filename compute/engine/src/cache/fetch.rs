@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_base::page_reads::Tier;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_pageserver::client::{GetPage, PageError, PageImage, Priority};
@@ -12,6 +11,7 @@ use alluvium_storage::page::{Page, PageDamage};
 use alluvium_storage::{Lsn, PageNo};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
+use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -81,11 +81,7 @@ impl PageCache {
         at: Lsn,
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<PinnedPage, CacheError> {
-        // The guard may be that of another fiber, which a contended mutex has suspended.
-        debug_assert!(
-            !reclamation::is_pinned() || alluvium_base::fiber::shares_thread(),
-            "fetching page {page} under an epoch guard"
-        );
+        debug_assert!(!reclamation::is_pinned(), "fetching page {page} under an epoch guard");
         loop {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);

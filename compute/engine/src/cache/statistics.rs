@@ -19,7 +19,7 @@ fn add(counter: &Cell<u64>, count: u64) -> u64 {
     counter.get()
 }
 
-/// The reads of the calling thread or fiber, from an arbitrary start.
+/// The reads of the calling thread, from an arbitrary start.
 #[inline]
 pub(crate) fn thread_reads() -> PageReads {
     PAGE_READS.with(ThreadReads::get)

@@ -6,10 +6,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::TreeId;
+use parking_lot::{Condvar, Mutex};
 
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
 use crate::sequencer::Commit;

@@ -15,8 +15,7 @@ use crate::dependency::{Handover, Observed};
 impl LockTable {
     /// Takes a lock for `owner`, and waits as the policy and the interrupt's lock_timeout allow.
     ///
-    /// Errors: 55P03 (NOWAIT, lock_timeout), 57014 (cancel, statement_timeout), 40P01 (deadlock), and
-    /// [`SqlError::suspended`](alluvium_base::error::SqlError::suspended) in place of a wait if the session allows it.
+    /// Errors: 55P03 (NOWAIT, lock_timeout), 57014 (cancel, statement_timeout) and 40P01 (deadlock).
     #[inline]
     pub(crate) fn lock(
         &self,

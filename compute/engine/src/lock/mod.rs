@@ -12,7 +12,7 @@
 //!   shard locked, so there are no false deadlocks. After that, waiting costs nothing.
 //! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
-//! - **A wait takes no thread** where the session allows it (`suspended.rs`).
+//! - **A wait blocks its thread**, after the runtime has moved its other tasks to another one.
 //! - **A grant carries the commit of the lock's last holder**, which may not be durable yet (`handover.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
@@ -26,7 +26,6 @@ mod owner;
 mod run;
 mod spill;
 mod status;
-mod suspended;
 mod table;
 #[cfg(test)]
 mod tests;

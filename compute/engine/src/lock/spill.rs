@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::RwLock;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::spill::SpillSpace;
+use parking_lot::RwLock;
 
 use super::run::{Entry, LockRun, LockRunWriter};
 use super::table::Lock;

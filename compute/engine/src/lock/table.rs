@@ -2,17 +2,16 @@
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Condvar, Mutex, MutexGuard};
 use alluvium_base::store::{Interrupt, WaitPolicy};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
@@ -46,8 +45,6 @@ pub(super) enum Search {
 
 /// All locks of one compute.
 pub(crate) struct LockTable {
-    /// For suspended requests, which outlive their call. Set by [`LockTable::shared`].
-    pub(super) own: Weak<LockTable>,
     pub(super) shards: Box<[Mutex<Shard>]>,
     hasher: foldhash::fast::FixedState,
     /// Which session waits for which lock. Locked after a shard, never before one.
@@ -83,18 +80,17 @@ pub(super) struct Waiter {
     pub(super) kind: WaitKind,
     pub(super) granted: Mutex<bool>,
     wake: Condvar,
-    pub(super) wake_task: Notify,
 }
 
 /// The times at which a waiter has something to do.
-pub(super) struct Deadlines {
+struct Deadlines {
     gives_up: Option<Instant>,
     next_check: Option<Instant>,
 }
 
 impl Deadlines {
     /// For a wait that begins now.
-    pub(super) fn new(waiter: &Waiter, interrupt: &Interrupt) -> Self {
+    fn new(waiter: &Waiter, interrupt: &Interrupt) -> Self {
         let began = Instant::now();
         let gives_up = match (&waiter.kind, interrupt.lock_timeout_ms()) {
             (WaitKind::Bounded(patience), _) => Some(began + *patience),
@@ -105,7 +101,7 @@ impl Deadlines {
     }
 
     /// The time until the earliest.
-    pub(super) fn time_left(&self) -> Duration {
+    fn time_left(&self) -> Duration {
         let until = self.gives_up.into_iter().chain(self.next_check).min();
         until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()))
     }
@@ -123,14 +119,7 @@ pub(super) enum WaitKind {
 
 impl Waiter {
     fn new(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Arc<Self> {
-        Arc::new(Self {
-            owner,
-            modes,
-            kind,
-            granted: Mutex::new(false),
-            wake: Condvar::new(),
-            wake_task: Notify::new(),
-        })
+        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new() })
     }
 
     /// Whether a later request must wait behind it.
@@ -141,7 +130,6 @@ impl Waiter {
     fn grant(&self) {
         *self.granted.lock() = true;
         self.wake.notify_one();
-        self.wake_task.notify_one();
     }
 }
 
@@ -285,7 +273,6 @@ pub(crate) enum Acquired {
 impl LockTable {
     pub(crate) fn new() -> Self {
         Self {
-            own: Weak::new(),
             shards: (0..SHARDS).map(|_| Mutex::new(Shard::default())).collect(),
             hasher: foldhash::fast::FixedState::default(),
             waits: Mutex::new(HashMap::new()),
@@ -295,11 +282,6 @@ impl LockTable {
             deadlocks: AtomicU64::new(0),
             commit_lsns: CommitLsns::new(),
         }
-    }
-
-    /// A table whose requests can be suspended.
-    pub(crate) fn shared() -> Arc<Self> {
-        Arc::new_cyclic(|own| Self { own: own.clone(), ..Self::new() })
     }
 
     /// Requests that had to wait, since the start.
@@ -325,13 +307,6 @@ impl LockTable {
         policy: WaitPolicy,
         interrupt: &Interrupt,
     ) -> Result<Acquired> {
-        let suspension = &interrupt.suspension;
-        let may_suspend = suspension.spend();
-        if suspension.has_request()
-            && let Some(acquired) = self.claim(owner, name, modes, suspension)
-        {
-            return Ok(acquired);
-        }
         let waiter = {
             let mut shard = self.shard(name).lock();
             let spilled = self.spilled.blockers(owner, name, modes)?;
@@ -345,8 +320,6 @@ impl LockTable {
                 return Ok(if lock.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) });
             }
             if policy != WaitPolicy::Block {
-                // A second run might get this lock, and leave later ones unused.
-                suspension.forbid();
                 self.change(&mut shard, name, |_| ());
                 return if policy == WaitPolicy::Skip { Ok(Acquired::Skipped) } else { Err(not_available(name)) };
             }
@@ -365,11 +338,6 @@ impl LockTable {
         };
         let (waiter, held_before) = waiter;
         self.waited.fetch_add(1, Ordering::Relaxed);
-        // An unclaimed lock must not become part of a deadlock.
-        drop(suspension.take());
-        if may_suspend {
-            return Err(self.suspend(name, waiter, suspension));
-        }
         blocking(|| self.wait(name, &waiter, interrupt))?;
         Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
     }
@@ -518,7 +486,7 @@ impl LockTable {
     }
 
     /// Whether a waiter has been granted its lock. After an error it has left the queue.
-    pub(super) fn poll(
+    fn poll(
         &self,
         name: LockName,
         waiter: &Arc<Waiter>,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::supervision::check_interrupt;
+use parking_lot::{Condvar, Mutex};
 
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
 use crate::threads;

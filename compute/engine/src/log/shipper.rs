@@ -27,7 +27,6 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::supervision::unsupervised;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
@@ -35,6 +34,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::{Histogram, histogram};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 

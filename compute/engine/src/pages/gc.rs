@@ -9,10 +9,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_storage::btree;
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::safe_snapshot;
+use parking_lot::{Condvar, Mutex};
 
 use crate::cache::SnapshotReader;
 use crate::engine::Engine;

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_storage::{Lsn, TreeId};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::commit::Commit;
 use crate::transaction::TreeWrites;

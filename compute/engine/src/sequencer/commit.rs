@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::MutexGuard;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::batch::{CatalogChange, CatalogKeys};
 use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 
 use super::staged::Staged;

@@ -33,7 +33,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::catalog_history::{CatalogDelta, CatalogHistory};
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Condvar, Mutex, MutexGuard};
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::TreeError;
@@ -43,6 +42,7 @@ use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;
 pub(crate) use newest::Since;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 

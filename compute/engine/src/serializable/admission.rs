@@ -4,6 +4,8 @@
 //! session gets a turn: new writers wait before their snapshots, and it takes its own when the running ones have ended. It then has no
 //! conflict out, and cannot fail. These waits are unknown to deadlock detection, so they end after a time.
 //!
+//! Failures are counted by session. An attempt on another connection is not recognised as a retry, and starts a count of its own.
+//!
 //! Any role can fail on purpose, so a turn holds up only its own database, whose turns together get only a share of the time.
 //! Beyond [`LONG_TURN`], the turn of an ordinary role holds up only the sessions of that role, which it could also terminate.
 
@@ -13,8 +15,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::conflicts::MemberId;
-use super::retries::Retries;
-use super::rounds::Rounds;
 
 /// The failures in a row that earn a turn.
 pub(super) const FAILURES_BEFORE_TURN: u32 = 5;
@@ -73,8 +73,6 @@ pub(super) struct Admission {
     /// The holder of the turn, and its end.
     turn: Option<(MemberId, Instant)>,
     turn_began_at: Option<Instant>,
-    pub(super) retries: Retries,
-    pub(super) rounds: Rounds,
     is_requested: bool,
     /// The time at which the turns so far are within their share.
     repaid_at: Option<Instant>,
@@ -117,20 +115,20 @@ impl Admission {
         self.is_requested = true;
     }
 
-    /// Begins a turn if one is due, and returns its length. `of_retry` is the turn earned in other sessions.
+    /// Begins a turn if one is due, and returns its length. `granted` is a turn that the session has earned in a wider scope.
     pub(super) fn begin_turn(
         &mut self,
         id: MemberId,
         process: u32,
-        of_retry: Option<Duration>,
+        granted: Option<Duration>,
         now: Instant,
     ) -> Option<Duration> {
-        let is_due = self.is_requested || self.is_starving(process) || of_retry.is_some();
+        let is_due = self.is_requested || self.is_starving(process) || granted.is_some();
         if self.is_closed(now) || self.is_exhausted(now) || !is_due {
             return None;
         }
         let earned = if self.is_starving(process) { self.failures.remove(&process) } else { None };
-        let length = earned.unwrap_or_default().turn().max(of_retry.unwrap_or_default());
+        let length = earned.unwrap_or_default().turn().max(granted.unwrap_or_default());
         self.turn_began_at = Some(now);
         (self.turn, self.is_requested) = (Some((id, now + length)), false);
         self.repaid_at = Some(self.repaid_at.unwrap_or(now).max(now) + length * TIME_SHARE);

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The pivot then fails with 40001, or the reader if the pivot has committed. So no transaction fails before another has committed,
-//! and its retry does not meet that one again. One that keeps failing gets a turn to run alone (`admission`, `retries`, `rounds`).
+//! and its retry does not meet that one again. A session that keeps failing gets a turn to run alone (`admission`).
 //!
 //! A snapshot between the commits of `first` and `pivot` may show a state that no serial order has. All others are *safe*, and their
 //! readers need no tracking (`safe_snapshots`). DEFERRABLE waits for one. Replicas find the newest one in the pages (`publisher`).
@@ -25,8 +25,6 @@ mod key_map;
 mod participant;
 mod publisher;
 mod recording_cursor;
-mod retries;
-mod rounds;
 mod safe_snapshots;
 #[cfg(test)]
 mod tests;

@@ -1,17 +1,14 @@
 //! [`Participant`]: one serializable transaction's handle of the [`Tracker`].
 
 use std::collections::BTreeMap;
-use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
-use alluvium_base::interrupt::Signature;
+use alluvium_base::interrupt::Login;
 use alluvium_base::store::Interrupt;
-use alluvium_storage::page::meta::CATALOG_TREE;
 use alluvium_storage::{Lsn, TreeId};
-use foldhash::quality::FixedState;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::admission::{Admission, LONG_TURN};
@@ -24,11 +21,7 @@ pub(crate) struct Participant {
     tracker: Arc<Tracker>,
     id: MemberId,
     process: u32,
-    signature: OnceLock<Signature>,
-    /// The first tree of a table or index that it has read, and a hash of that tree and the first key.
-    first_read: OnceLock<(TreeId, u64)>,
-    /// Whether it has a turn in a round.
-    is_in_round: AtomicBool,
+    login: OnceLock<Login>,
     joined_at: OnceLock<Instant>,
     /// Set with the snapshot.
     role: OnceLock<Role>,
@@ -45,9 +38,7 @@ impl Participant {
             id: tracker.next_id(),
             tracker,
             process,
-            signature: OnceLock::new(),
-            first_read: OnceLock::new(),
-            is_in_round: AtomicBool::new(false),
+            login: OnceLock::new(),
             joined_at: OnceLock::new(),
             role: OnceLock::new(),
             has_write_conflict: AtomicBool::new(false),
@@ -56,14 +47,14 @@ impl Participant {
         })
     }
 
-    /// The OID of its database, or 0 without a signature.
+    /// The OID of its database, or 0 without a login.
     fn database(&self) -> u32 {
-        self.signature.get().map_or(0, |signature| signature.database)
+        self.login.get().map_or(0, |login| login.database)
     }
 
     /// The OIDs of its database and its login role.
     fn login(&self) -> (u32, u32) {
-        self.signature.get().map_or((0, 0), |signature| (signature.database, signature.role))
+        self.login.get().map_or((0, 0), |login| (login.database, login.role))
     }
 
     /// Joins before the snapshot is taken, after any wait for a turn. Returns whether the snapshot should hold all applied commits,
@@ -74,15 +65,13 @@ impl Participant {
         }
         let (tracker, asked_at) = (&self.tracker, Instant::now());
         let (mut drain_until, mut has_waited) = (None::<Instant>, false);
-        let signature = interrupt.signature().map(|signature| *self.signature.get_or_init(|| signature));
+        let login = interrupt.login().map(|login| *self.login.get_or_init(|| login));
         let (database, mut drains_all) = (self.database(), false);
         let is_retry = tracker.wait_until(interrupt, |state| {
             let now = Instant::now();
             let admission = state.databases.admission(database);
             let of_role = state.roles.admission(self.login());
-            let of_round = signature.and_then(|signature| of_role.rounds.earned_turn(signature.hash, asked_at));
-            let of_retry = signature.and_then(|signature| admission.retries.earned_turn(signature, now)).max(of_round);
-            let takes_turns = role == Role::Writer || of_retry.is_some() || admission.is_starving(self.process);
+            let takes_turns = role == Role::Writer || admission.is_starving(self.process);
             if takes_turns && drain_until.is_none() {
                 let holds_up =
                     |turns: &Admission| turns.must_wait(self.process, now) && !turns.is_overdue(asked_at, now);
@@ -90,9 +79,8 @@ impl Participant {
                     has_waited = true;
                     return None;
                 }
-                let earned = admission.begin_turn(self.id, self.process, of_retry, now);
-                self.is_in_round.store(earned.is_some() && of_round.is_some(), Ordering::Relaxed);
-                if earned > Some(LONG_TURN) && signature.is_some_and(|signature| !signature.is_superuser) {
+                let earned = admission.begin_turn(self.id, self.process, None, now);
+                if earned > Some(LONG_TURN) && login.is_some_and(|login| !login.is_superuser) {
                     admission.shorten_turn(now + LONG_TURN);
                     of_role.begin_turn(self.id, self.process, earned, now);
                 }
@@ -153,10 +141,6 @@ impl Participant {
 
     /// Records a read of the state at `at`. 40001 if the transaction cannot commit.
     pub(crate) fn read(&self, target: Target, span: Span<'_>, at: Lsn) -> Result<()> {
-        let (Target::Rows(tree) | Target::Existence(tree)) = target;
-        if tree != CATALOG_TREE {
-            self.first_read.get_or_init(|| (tree, FixedState::default().hash_one((tree, span.bounds().0))));
-        }
         self.tracker.state.lock().conflicts.read(self.id, target, span, at)
     }
 
@@ -235,31 +219,7 @@ impl Participant {
         let held_long_turn = state.roles.admission(self.login()).end(self.id, self.process, None);
         let admission = state.databases.admission(self.database());
         let held_turn = admission.end(self.id, self.process, has_failed.then(|| joined_at.elapsed())) || held_long_turn;
-        if let Some(&signature) = self.signature.get() {
-            if has_failed && !held_turn {
-                admission.retries.fail(
-                    signature,
-                    self.first_read.get().map(|(tree, _)| *tree),
-                    *joined_at,
-                    Instant::now(),
-                );
-            } else {
-                admission.retries.end(signature, joined_at.elapsed(), held_turn);
-            }
-        }
         let is_drained = admission.is_closed(Instant::now()) && !state.conflicts.has_writers_in(self.database());
-        if let Some(signature) = self.signature.get() {
-            let (rounds, now) = (&mut state.roles.admission(self.login()).rounds, Instant::now());
-            let first_key = self.first_read.get().map_or(signature.catalog_version, |(_, key)| *key);
-            if !has_failed {
-                rounds.succeed(signature.hash, first_key, now);
-            }
-            if self.is_in_round.load(Ordering::Relaxed) {
-                rounds.end_turn(*joined_at, now);
-            } else if has_failed && !held_turn {
-                rounds.fail(signature.hash, first_key, *joined_at, now);
-            }
-        }
         if held_turn || held_requested_turn || self.writer().is_some() && (is_drained || !state.conflicts.has_writers())
         {
             self.tracker.ended.notify_all();

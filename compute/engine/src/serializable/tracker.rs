@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Condvar, Mutex};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::Lsn;
+use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
 
 use super::admission::{Admission, Scopes};
@@ -39,7 +39,7 @@ pub(super) struct State {
     pub(super) admission: Admission,
     /// The turns that failures earn.
     pub(super) databases: Scopes<u32>,
-    /// The long turns of ordinary roles, and the rounds of all, by database and role.
+    /// The long turns of ordinary roles, by database and role.
     pub(super) roles: Scopes<(u32, u32)>,
     pub(super) publication: Publication,
 }

@@ -145,17 +145,17 @@ impl AtomicU64 {
 
 /// A mutex. Its shadow is taken first and released last, so that only loom blocks a thread of a race.
 #[derive(Default)]
-pub(crate) struct Mutex<T>(alluvium_base::fiber::Mutex<T>);
+pub(crate) struct Mutex<T>(parking_lot::Mutex<T>);
 
 /// The guard of a [`Mutex`].
 pub(crate) struct MutexGuard<'a, T> {
-    data: alluvium_base::fiber::MutexGuard<'a, T>,
+    data: parking_lot::MutexGuard<'a, T>,
     shadow: Option<loom::sync::MutexGuard<'static, ()>>,
 }
 
 impl<T> Mutex<T> {
     pub(crate) fn new(data: T) -> Self {
-        Self(alluvium_base::fiber::Mutex::new(data))
+        Self(parking_lot::Mutex::new(data))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
@@ -181,7 +181,7 @@ impl<T> DerefMut for MutexGuard<'_, T> {
 
 /// A condition variable. A wait never times out during a race, so loom reports a lost notification as a deadlock.
 #[derive(Default)]
-pub(crate) struct Condvar(alluvium_base::fiber::Condvar);
+pub(crate) struct Condvar(parking_lot::Condvar);
 
 impl Condvar {
     fn shadow(&self) -> Option<&'static loom::sync::Condvar> {
@@ -193,14 +193,14 @@ impl Condvar {
             self.0.wait_for(&mut guard.data, timeout);
             return;
         };
-        let held = alluvium_base::fiber::MutexGuard::unlocked(&mut guard.data, || shadow.wait(held));
+        let held = parking_lot::MutexGuard::unlocked(&mut guard.data, || shadow.wait(held));
         guard.shadow = Some(held.expect("a panic ends the model"));
     }
 
     pub(crate) fn notify_all(&self) {
         match self.shadow() {
             Some(shadow) => shadow.notify_all(),
-            None => self.0.notify_all(),
+            None => _ = self.0.notify_all(),
         }
     }
 }

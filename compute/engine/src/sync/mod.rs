@@ -12,8 +12,8 @@ pub(crate) mod model;
 
 #[cfg(not(test))]
 pub(crate) use {
-    alluvium_base::fiber::{Condvar, Mutex, MutexGuard},
     crossbeam_epoch::Guard,
+    parking_lot::{Condvar, Mutex, MutexGuard},
     std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64},
 };
 

@@ -87,7 +87,7 @@ pub(crate) fn check<T: Ord + Send + 'static>(
     let mut builder = loom::model::Builder::new();
     builder.preemption_bound = builder.preemption_bound.or(Some(preemptions));
     builder.max_branches = 5_000;
-    let results = Arc::new(alluvium_base::fiber::Mutex::new(BTreeSet::<T>::new()));
+    let results = Arc::new(parking_lot::Mutex::new(BTreeSet::<T>::new()));
     let (body, found) = (Arc::new(body), results.clone());
     builder.check(move || {
         let body = body.clone();

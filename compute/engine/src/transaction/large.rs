@@ -23,7 +23,6 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
 use alluvium_storage::bulk::{BulkBuilder, BulkTree, LeafRebuilder, Pushed, SpareLeaf};
@@ -274,8 +273,6 @@ impl<'a> Work<'a> {
                 while let Some((key, _)) = writes.peek()
                     && end.as_ref().is_none_or(|end| key < &end[..])
                 {
-                    // Deletions fill no page, so the sink does not poll for them.
-                    fiber::yield_if_preempted();
                     let reached = spares.iter().take_while(|spare| *spare.leaf.separator <= *key).count();
                     let count = if reached == 1 { rebuilder.reusable(spares) } else { 0 };
                     if count >= MIN_REUSED_LEAVES {

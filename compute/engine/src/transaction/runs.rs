@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber;
 use alluvium_storage::TreeId;
 use alluvium_storage::spill::{Merge, Run, RunWriter, SpillError, SpillSpace};
 use bytes::Bytes;
@@ -43,7 +42,6 @@ impl SpilledRun {
         }
         let (mut run, mut trees) = (RunWriter::new(space, Some(count as u64)).map_err(spill_failed)?, BTreeMap::new());
         while let Some((tree, key, write)) = entries.next() {
-            fiber::yield_if_preempted();
             if entries.peek().is_none_or(|(next, ..)| *next != tree) {
                 trees.insert(tree, key.to_vec());
             }
@@ -173,7 +171,6 @@ fn merged(runs: &[SpilledRun], space: &Arc<SpillSpace>) -> Result<Run, SpillErro
     let mut merge = Merge::of_runs(runs.iter().rev().map(|run| &run.run))?;
     let mut writer = RunWriter::new(space, Some(runs.iter().map(|run| run.run.entries()).sum()))?;
     while let Some((key, value)) = merge.entry() {
-        fiber::yield_if_preempted();
         writer.push(key, value)?;
         merge.advance_key()?;
     }

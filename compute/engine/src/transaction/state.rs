@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Interrupt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
+use parking_lot::Mutex;
 
 use super::locks::Locks;
 use super::moved_rows::Moves;

@@ -1,7 +1,4 @@
 //! The byte stream under a client: TCP, with or without TLS. Every wait is short, so that the caller can poll its interrupt.
-//!
-//! The socket of a [fiber] does not block, because the server may be this process and need the same thread. The fiber sleeps
-//! between its attempts instead.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,7 +7,6 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::interrupt::Interrupt;
 use bytes::BytesMut;
 use rustls::{ClientConnection, StreamOwned};
@@ -20,8 +16,6 @@ use crate::now;
 
 /// The time between two polls of the interrupt.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The time between two attempts of a fiber.
-const FIBER_PAUSE: Duration = Duration::from_millis(2);
 /// The time for a TCP connection to one of a host's addresses.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -72,12 +66,7 @@ impl WaitLimit {
         }
         match operation() {
             Ok(value) => Ok(Some(value)),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-                if fiber::is_running() {
-                    fiber::sleep(FIBER_PAUSE);
-                }
-                Ok(None)
-            }
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
             Err(error) => Err(failure(error)),
         }
     }
@@ -104,14 +93,12 @@ pub(super) fn open(options: &Options<'_>, limit: &WaitLimit) -> Result<TcpStream
     };
     let thread = std::thread::Builder::new().name("connect".to_owned());
     thread.spawn(move || drop(sender.send(connect()))).map_err(failure)?;
-    let wait = if fiber::is_running() { Duration::ZERO } else { POLL_INTERVAL };
-    let socket = limit.complete(|| match receiver.recv_timeout(wait) {
+    let socket = limit.complete(|| match receiver.recv_timeout(POLL_INTERVAL) {
         Ok(outcome) => outcome,
         Err(RecvTimeoutError::Timeout) => Err(ErrorKind::WouldBlock.into()),
         Err(error) => Err(io::Error::other(error)),
     })?;
     socket.set_nodelay(true).map_err(failure)?;
-    socket.set_nonblocking(fiber::is_running()).map_err(failure)?;
     socket.set_read_timeout(Some(POLL_INTERVAL)).map_err(failure)?;
     socket.set_write_timeout(Some(POLL_INTERVAL)).map_err(failure)?;
     if let Some(keepalive) = &options.keepalive {

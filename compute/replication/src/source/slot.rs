@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_session::OriginProgress;
 use alluvium_storage::Lsn;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
@@ -94,7 +94,7 @@ impl Source {
                 Err(error) if error.state() == SqlState::OBJECT_IN_USE => drop(self.client.query(&terminate)?),
                 outcome => return outcome,
             }
-            fiber::sleep(Duration::from_millis(pause_ms));
+            blocking::sleep(Duration::from_millis(pause_ms));
         }
         command(self)
     }

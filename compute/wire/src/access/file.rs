@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_session::AccessFile;
 use alluvium_types::functions::system::access::RuleEntry;
+use parking_lot::Mutex;
 
 use super::rules::{self, Rule};
 

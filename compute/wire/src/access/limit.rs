@@ -14,7 +14,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::OPENING_CONNECTIONS;

@@ -2,29 +2,18 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
-use alluvium_session::{Fetched, SchedulingClass, Session};
+use alluvium_session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::client_gone;
-
-/// Whether the last statement of a group has ended with locks that its commit releases. Work that may be on a fiber then commits
-/// at once, so that the next holder of a hot row does not wait for a change of threads. Deferred checks do not run early: their
-/// notices would overtake the statement's rows.
-pub(super) fn is_due(session: &Session, fetched: &Result<Option<Fetched>>) -> bool {
-    matches!(fetched, Ok(Some(Fetched::Complete(_))))
-        && session.has_implicit_transaction()
-        && session.commit_may_lock()
-        && !session.has_deferred_checks()
-}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Commits an implicit transaction and awaits it.
     pub(super) async fn end_group(&mut self) -> Result<()> {
         if self.session.has_implicit_transaction() {
             let class = SchedulingClass::of(self.session.commit_is_quick());
-            let class = self.hooks.place(class, || self.session.commit_may_lock());
-            self.run_with_notices(class, |session, _| session.end_statement_group()).await.0?;
+            self.run_with_notices(class, |session, _| session.end_statement_group()).await?;
         } else {
             self.session.end_statement_group()?;
         }

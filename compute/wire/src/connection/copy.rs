@@ -19,7 +19,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     session.context().interrupt.check()?;
                     session.copy_done()
                 });
-                done.await.0.map(Some)
+                done.await.map(Some)
             }
             Frontend::CopyFail(reason) => Err(self.session.copy_fail(reason)),
             // Ignored during COPY, as in Postgres: drivers pipeline them behind Execute.
@@ -64,7 +64,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// All CopyData messages that have arrived, in one piece of work: clients may send a message a row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
         let mut input = std::mem::take(&mut self.input);
-        let (taken, _) = self
+        let taken = self
             .run_with_notices(SchedulingClass::Normal, |session, _| {
                 // Another message, one that is still arriving, or a bad one: the next round looks at it.
                 while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(&input) {
@@ -89,7 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn copy_out(&mut self) -> Result<String> {
         loop {
             let class = self.session.bulk_scheduling_class();
-            let (tag, _) = self
+            let tag = self
                 .run_with_notices(class, |session, output| {
                     session.copy_out(&mut |line: &[u8]| {
                         backend::message(output, b'd', |out| out.extend_from_slice(line));

@@ -55,8 +55,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// The last statement of an implicit transaction does not wait. Its commit follows at once and waits for the same commits, so the
     /// statement would hold its locks for a round trip to the log without need.
     #[inline]
-    pub(super) async fn await_dependencies_of_portal(&mut self, has_committed: bool) -> Result<()> {
-        if self.is_sync_next && (has_committed || self.session.has_implicit_transaction()) {
+    pub(super) async fn await_dependencies_of_portal(&mut self) -> Result<()> {
+        if self.is_sync_next && self.session.has_implicit_transaction() {
             return Ok(());
         }
         self.await_dependencies().await

@@ -1,10 +1,10 @@
 //! The Execute message.
 
 use alluvium_base::error::Result;
-use alluvium_session::{Fetched, Request, SchedulingClass};
+use alluvium_session::{Fetched, Request, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, Mode, commit};
+use super::{Connection, Mode};
 use crate::backend;
 use crate::rows::Rows;
 
@@ -21,29 +21,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         loop {
             let class = self.session.scheduling_class(portal);
-            let (place, mut before) = (self.hooks.place(class, || self.session.may_lock_late(portal)), 0);
-            let (is_last, mut committed) = (self.is_sync_next && place == SchedulingClass::Normal, None);
-            let fetch = self.run_with_notices(place, |session, output| {
-                before = output.len();
-                let fetched = match class {
-                    SchedulingClass::Point => session.fetch_quickly(portal, &mut limit, &mut Rows::new(output)),
-                    _ => session.fetch(portal, &mut limit, &mut Rows::new(output)).map(Some),
-                };
-                // A long commit belongs to the Sync: the statement's timeout does not cover it.
-                if is_last && commit::is_due(session, &fetched) && session.commit_is_quick() {
-                    committed = Some(session.end_statement_group());
-                }
-                fetched
-            });
-            let (fetched, earlier) = fetch.await;
-            let Ok(Some(fetched)) = fetched else {
-                self.prepare_restart(fetched.err(), earlier + before).await?;
-                continue;
-            };
-            match fetched {
+            let fetch =
+                |session: &mut Session, output: &mut _| session.fetch(portal, &mut limit, &mut Rows::new(output));
+            match self.run_with_notices(class, fetch).await? {
                 Fetched::Paused => self.flush_rows().await?,
                 Fetched::Suspended => {
-                    self.await_dependencies_of_portal(false).await?;
+                    self.await_dependencies_of_portal().await?;
                     backend::portal_suspended(&mut self.output);
                     self.note_end_of_answer();
                     break;
@@ -53,13 +36,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     break;
                 }
                 Fetched::Complete(tag) => {
-                    // The Sync awaits an early commit, whose error follows the tag as it would there.
-                    if committed.is_none() {
-                        self.await_commit().await?;
-                    }
-                    self.await_dependencies_of_portal(committed.is_some()).await?;
+                    self.await_commit().await?;
+                    self.await_dependencies_of_portal().await?;
                     self.complete(&tag);
-                    committed.transpose()?;
                     break;
                 }
                 Fetched::CopyIn { columns, binary } => {

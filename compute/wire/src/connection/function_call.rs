@@ -12,7 +12,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn call_function(&mut self, call: FunctionCall<'_>) -> Result<(), End> {
         self.forget_late_cancel();
         let timer = self.statement_timer();
-        let (called, _) = self
+        let called = self
             .run_with_notices(SchedulingClass::Normal, |session, output| {
                 let (start, arguments) = (output.len(), (&call.formats[..], &call.arguments[..]));
                 match session.call_function(call.oid, arguments, call.result_format, &mut Rows::new(output)) {

@@ -4,10 +4,9 @@
 //! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`BufferedResponses`]).
 //! No answer leaves before the commits on which it rests are durable, be they the session's own or another's (`dependencies.rs`).
 //!
-//! Point work runs on the connection's task, which yields now and then: what the plan cache knows, and short. Whatever may take more
-//! than a millisecond enters a blocking section or runs on a fiber ([`Placement`]), so that other connections go on: reading large
-//! values, parsing and planning (a short statement may fold long constants), and all other statements.
-//! A lock wait suspends the task if the statement can be run again ([`Session::suspend_lock_waits`]), and otherwise its fiber.
+//! Point work begins on the connection's task, which yields now and then: what the plan cache knows, and short. Whatever may take more
+//! than a millisecond first [moves to a thread of its own](crate::placement), so that other connections go on: reading large values,
+//! parsing and planning (a short statement may fold long constants), and all other statements.
 
 mod commit;
 mod copy;
@@ -19,7 +18,6 @@ mod function_call;
 mod notices;
 mod reload;
 mod replication;
-mod restart;
 #[cfg(test)]
 mod tests;
 
@@ -42,7 +40,6 @@ use super::frontend::{self, Bind, Frontend, Malformed, Target};
 use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
 use super::keepalive::Keepalive;
-use super::placement::Placement;
 use super::rows::Rows;
 use super::{backend, limits};
 
@@ -103,22 +100,14 @@ pub struct Connection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// A connection whose start-up is over; `output` holds what has not been written of it.
-    pub fn new(
-        stream: S,
-        input: BytesMut,
-        output: Vec<u8>,
-        mut session: Session,
-        watched: Option<Arc<Watched>>,
-        placement: Arc<Placement>,
-    ) -> Self {
-        session.suspend_lock_waits();
+    pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
         let interrupted = Arc::new(Notify::new());
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
         let stream = BufferedResponses::new(stream, session.context().clone());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
-        let hooks = Hooks::new(interrupt, watched, placement, stream.releaser());
+        let hooks = Hooks::new(interrupt, watched, stream.releaser());
         let encoding = session.context().settings.lock().typed().client_encoding;
         Self {
             stream,
@@ -142,7 +131,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Serves the client until either side ends it.
     pub async fn run(mut self) -> End {
-        let end = self.serve().await;
+        let placement = self.hooks.placement.clone();
+        let end = placement.drive(self.serve()).await;
         if self.session.has_temporary_objects() || self.session.has_temporary_slots() {
             tokio::task::block_in_place(|| self.session.close());
         }
@@ -165,7 +155,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
                 // The answers before a Terminate message are still due.
                 Err(End::Closed) if self.stream.is_holding() => {
-                    self.hooks.interrupt.announce_wait();
+                    self.hooks.interrupt.announce_output();
                     return End::Closed;
                 }
                 Err(end) => return end,
@@ -381,8 +371,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
                 let query = &*self.session.conforming(query);
-                let (in_place, session) = (self.may_look_up_in_place(), &mut self.session);
-                if !(in_place && self.hooks.run_point(|| session.prepare_known(statement, query, &parameter_types))?) {
+                let session = &mut self.session;
+                let look_up = || session.prepare_known(statement, query, &parameter_types);
+                if !self.hooks.run(SchedulingClass::Point, look_up).await? {
                     let prepare = || session.prepare(statement, query, &parameter_types);
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
@@ -390,14 +381,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
                 self.session.begin_request(Request::Bind(statement));
-                // A bind that begins the transaction can wait, and its text gives a serializable transaction its signature.
+                // A bind that begins the transaction can wait, so it is shown in `pg_stat_activity` and has a timeout.
                 let locking = if parameters.is_empty() { None } else { self.session.text_of_locking_bind(statement) };
                 let _timer = locking.as_ref().and_then(|text| {
                     self.begin_activity(text);
                     self.statement_timer()
                 });
                 let (class, session) = (SchedulingClass::of(Session::is_quick_to_bind(&parameters)), &mut self.session);
-                let class = self.hooks.place(class, || locking.is_some());
                 let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
                 self.hooks.run(class, bind).await?;
                 backend::bind_complete(&mut self.output);
@@ -440,7 +430,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let text = &*self.session.conforming(text);
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
-        match self.run_repeated(text).await {
+        match self.hooks.run(SchedulingClass::Point, || self.session.run_repeated(text)).await {
             Ok(Some(columns)) => {
                 if let Some(columns) = columns
                     && let Err(error) = backend::row_description(
@@ -507,43 +497,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Runs a statement of a script, or the one that has been started. False: it takes COPY data now.
     async fn run_scripted(&mut self, mut statement: Option<ParsedStatement>) -> Result<bool> {
         let timer = self.statement_timer();
-        let mut is_started = statement.is_none();
         if self.is_output_full() {
             self.flush_rows().await?;
         }
         loop {
-            let class = if is_started { self.session.simple_scheduling_class() } else { SchedulingClass::Normal };
-            let (statement, encoding, mut before) = (statement.take(), self.encoding, 0);
-            let place = self.hooks.place(class, || self.session.simple_may_lock_late());
-            let is_last = self.script.is_empty() && place == SchedulingClass::Normal;
-            let fetch = self.run_with_notices(place, |session, output| {
-                before = output.len();
-                if !is_started {
-                    let columns = match statement {
-                        Some(statement) => session.run_statement(statement)?,
-                        None => session.resume_statement()?,
-                    };
-                    if let Some(columns) = columns {
-                        backend::row_description(output, &columns, session.simple_formats(), encoding)?;
-                    }
-                    (is_started, before) = (true, output.len());
+            let unstarted = statement.take();
+            let class =
+                if unstarted.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
+            let encoding = self.encoding;
+            let fetch = self.run_with_notices(class, |session, output| {
+                if let Some(statement) = unstarted
+                    && let Some(columns) = session.run_statement(statement)?
+                {
+                    backend::row_description(output, &columns, session.simple_formats(), encoding)?;
                 }
-                let fetched = match class {
-                    SchedulingClass::Point => session.fetch_simple_quickly(&mut Rows::new(output)),
-                    _ => session.fetch_simple(&mut Rows::new(output)).map(Some),
-                };
-                if is_last && commit::is_due(session, &fetched) {
-                    session.close_simple();
-                    session.end_statement_group()?;
-                }
-                fetched
+                session.fetch_simple(&mut Rows::new(output))
             });
-            let (fetched, earlier) = fetch.await;
-            let Ok(Some(fetched)) = fetched else {
-                self.prepare_restart(fetched.err(), earlier + before).await?;
-                continue;
-            };
-            match fetched {
+            match fetch.await? {
                 Fetched::Paused => self.flush_rows().await?,
                 Fetched::Complete(tag) => {
                     self.complete_scripted(&tag).await?;
@@ -611,7 +581,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let changed = {
             let mut settings = context.settings.lock();
             if let Some(watched) = &self.hooks.watched
-                && let Err(error) = self.keepalive.apply(watched.socket(), settings.typed().tcp)
+                && let Err(error) = self.keepalive.apply(&*watched.socket, settings.typed().tcp)
             {
                 tracing::warn!(%error, "cannot set the TCP options of a client's connection");
             }

@@ -7,19 +7,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Runs work that appends to the output it is given, and returns its result and the bytes of output that precede the given ones.
-    /// Point work ends within microseconds, so its notices wait for its answer.
+    /// Runs work that appends to the output it is given. Point work is no exception, because it may turn out to wait or to run long.
     #[inline]
-    pub(super) async fn run_with_notices<T: Send>(
+    pub(super) async fn run_with_notices<T>(
         &mut self,
         class: SchedulingClass,
-        work: impl FnOnce(&mut Session, &mut Vec<u8>) -> Result<T> + Send,
-    ) -> (Result<T>, usize) {
-        let (session, output, lends) = (&mut self.session, &mut self.output, class != SchedulingClass::Point);
-        if lends {
-            self.stream.lend(output, self.encoding);
-        }
-        let result = self.hooks.run(class, || work(session, output)).await;
-        (result, if lends { self.stream.take_back(&mut self.output) } else { 0 })
+        work: impl FnOnce(&mut Session, &mut Vec<u8>) -> Result<T>,
+    ) -> Result<T> {
+        self.stream.lend(&mut self.output, self.encoding);
+        let result = self.hooks.run(class, || work(&mut self.session, &mut self.output)).await;
+        self.stream.take_back(&mut self.output);
+        result
     }
 }

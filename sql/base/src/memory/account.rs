@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-use crate::fiber::Mutex;
+use parking_lot::Mutex;
 
 use super::LARGE_BYTES;
 

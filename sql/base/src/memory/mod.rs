@@ -134,6 +134,8 @@ pub fn reserve_value(bytes: usize) -> Result<Reserved> {
 }
 
 fn reserve_large(bytes: usize) -> Result<Reserved> {
+    // Filling so much memory takes long, and the work on such a value may have no poll.
+    supervision::announce_long_work();
     // Other statements must not see, however briefly, a reservation that cannot be granted.
     if bytes > limit_bytes() + limit_bytes() / 5
         && supervision::with_current(|_| REFUSALS.fetch_add(1, Relaxed)).is_some()

@@ -537,7 +537,7 @@ pub trait Store: Send + Sync {
     /// Waits on this thread until `lsn` is durable. An engine that is driven by a runtime overrides it, so that
     /// the waiting thread is not one that the log's answer needs.
     fn block_until_durable(&self, lsn: Lsn) -> Result<()> {
-        crate::fiber::block_on(self.wait_durable(lsn))
+        crate::blocking::block_on(self.wait_durable(lsn))
     }
     /// Resolves when new snapshots show the commit that ends at `lsn`, for a session that depends on that commit.
     ///

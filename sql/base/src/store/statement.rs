@@ -75,7 +75,6 @@ pub trait Statements {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId>;
     /// Does nothing for a statement that has ended with a rollback or with the transaction.
     fn close_statement(&self, id: StatementId, outcome: StatementOutcome);
-    fn restart_statement(&self, id: StatementId) -> Result<StatementId>;
     fn hold_statement(&self, id: StatementId) -> Result<()>;
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
@@ -205,13 +204,6 @@ impl OpenStatement {
     /// Ends the statement and keeps its writes.
     pub fn finish(mut self) {
         self.outcome = Some(StatementOutcome::Keep);
-    }
-
-    /// Undoes the statement as [`StatementOutcome::Discard`] does, and begins it again with the same snapshot. Its earlier handles
-    /// and holds end.
-    pub fn restart(&mut self) -> Result<()> {
-        self.statement.id = self.statement.transaction.restart_statement(self.statement.id)?;
-        Ok(())
     }
 
     /// Leaves the statement open until its transaction ends.

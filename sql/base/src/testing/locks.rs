@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use crate::fiber::{Condvar, Mutex};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
@@ -177,7 +177,7 @@ impl LockTable {
                 state.waits.remove(&owner);
                 return Err(error);
             }
-            if !self.released.wait_for(&mut state, POLL) {
+            if self.released.wait_for(&mut state, POLL).timed_out() {
                 waited_ms += POLL.as_millis() as u64;
             }
         }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::fiber::{RwLock, RwLockReadGuard};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::cursor::{as_slice, is_empty};
 use super::locks::{LockMode, LockName, LockTable, Owner};

@@ -3,9 +3,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::fiber::Mutex;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::error::Result;
 use crate::store::{

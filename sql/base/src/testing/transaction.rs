@@ -5,9 +5,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::fiber::Mutex;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::cursor::{MemoryCursor, as_slice, is_empty};
 use super::locks::{LockMode, LockName, Owner};
@@ -181,17 +181,6 @@ impl Statements for MemoryTransaction {
         } else if open.users == 0 {
             state.statements.remove(position);
         }
-    }
-
-    fn restart_statement(&self, id: StatementId) -> Result<StatementId> {
-        let mut state = self.state.lock();
-        let (snapshot, writes) =
-            (state.snapshot(id)?, state.statements.iter().any(|open| open.id == id && open.writes));
-        state.undo(id.0);
-        state.sequence += 1;
-        let id = StatementId(state.sequence);
-        state.statements.push(Open { id, snapshot, writes, users: 1 });
-        Ok(id)
     }
 
     fn hold_statement(&self, id: StatementId) -> Result<()> {

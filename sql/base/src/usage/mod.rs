@@ -15,8 +15,8 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::fiber::Mutex;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 pub use self::counters::{AccessPath, Counter, Counters, DatabaseUsage, IoUsage, Pages, SessionCounts};
 pub use self::cpu_meter::CpuMeter;

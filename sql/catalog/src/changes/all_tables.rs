@@ -56,7 +56,6 @@ impl CatalogManager {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
                 .with_hint("Create the replication slot on the primary."));
         }
-        interrupt.suspension.forbid();
         let transaction = store.begin(TransactionOptions::default(), Arc::clone(interrupt))?;
         transaction.lock_table(u64::from(database), TableLockMode::Exclusive, WaitPolicy::Block)?;
         let (captures_all, catalog) = (decide()?, self.committed(database)?);

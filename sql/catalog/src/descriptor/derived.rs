@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::memory::shortages;
+use parking_lot::Mutex;
 
 type Slot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 

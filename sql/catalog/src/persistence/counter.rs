@@ -1,10 +1,10 @@
 //! Allocation of OIDs. They come from blocks that are reserved in the counters tree before use.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Store;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::temporary::TEMPORARY_OIDS;
 use crate::{FIRST_USER_OID, Oid};

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Mutex, MutexGuard};
 use alluvium_base::store::{Store, Transaction};
 use alluvium_base::striped::Striped;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::number_block::NumberBlock;
 
@@ -182,8 +182,6 @@ impl TransactionNumbers {
     /// Reserves the next block, unless there is one. The lock of the counter's key admits one transaction at a time.
     #[cold]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
-        // A second run of the statement would not come here again.
-        transaction.interrupt().suspension.forbid();
         let counters = counters()?;
         let mut reserve = || -> Result<bool> {
             transaction.lock_key(counters, KEY)?;

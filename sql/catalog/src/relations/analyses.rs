@@ -1,10 +1,10 @@
 //! [`Analyses`]: the runs of ANALYZE on each table, and the rows written since the last. Only the primary's memory has them.
 
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Store;
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::{AnalyzeRuns, TableAnalyses};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::{Catalog, Oid, Table};
 

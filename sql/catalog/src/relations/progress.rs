@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
 use alluvium_types::functions::system::information::IndexBuildEntry;
+use parking_lot::Mutex;
 
 /// The phases of a build.
 #[derive(Clone, Copy, Debug)]

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::pruning::Pruning;
 use alluvium_base::store::{Statement, Store};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::SequencePosition;
 use bytes::Bytes;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::{Oid, Sequence};
 
@@ -371,7 +371,7 @@ fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
 
 impl SequenceSession {
     /// Records a result of `nextval`.
-    pub fn note_value(&mut self, sequence: Oid, value: i64) {
+    fn note_value(&mut self, sequence: Oid, value: i64) {
         self.current.insert(sequence, value);
         self.last = Some(sequence);
     }

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 
 use crate::Oid;
 

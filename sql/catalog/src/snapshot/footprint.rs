@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::memory::limit_bytes;
+use parking_lot::Mutex;
 
 use crate::persistence::object::{Object, ObjectKey};
 use crate::{Catalog, Oid, TableStatistics};

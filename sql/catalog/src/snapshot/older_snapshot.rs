@@ -19,10 +19,10 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{self, Direction, KeyRange, Store, Transaction, snapshot_reader};
 use alluvium_storage::Lsn;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use crate::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};

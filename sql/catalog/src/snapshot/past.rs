@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 
 use super::pinned::{update_cluster, update_privileges};
 use crate::persistence::object::{Object, ObjectKind};

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use self::assumptions::Assumption;
 pub use self::assumptions::Repair;

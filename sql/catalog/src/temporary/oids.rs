@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 
 use crate::Oid;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 
 use super::{Repair, Row, TemporaryRegistry};
 use crate::{CatalogChanges, Oid};

@@ -4,12 +4,12 @@
 //! creates the extension, and get no default privileges.
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{Catalog, ExtensionMember, Function, Grant, Oid, Relation, Schema};
 use alluvium_syntax::ast::{Ddl, Statement};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use parking_lot::Mutex;
 
 use crate::DdlContext;
 use crate::security::owned::relations;

@@ -1,12 +1,12 @@
 //! Installation of `earthdistance` and `lo`, whose domains and functions are ordinary ones that a script creates.
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{ExtensionMember, Grant, Oid};
 use alluvium_syntax::ast::Statement;
 use alluvium_types::functions::extensions::cube;
 use alluvium_types::text::quote_identifier;
+use parking_lot::Mutex;
 
 use super::extension::{find, run_in_script};
 use crate::DdlContext;

@@ -16,7 +16,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{
     ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, Store, TableLockMode, TransactionOptions,
     changed_ranges, snapshot_reader,
@@ -27,6 +26,7 @@ use alluvium_executor::table::{ColumnDecoder, IndexAccess, RowCodec};
 use alluvium_planner::stored::index_reads;
 use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
 
 use crate::DdlContext;
 use crate::transaction::DdlTransaction;

@@ -108,7 +108,6 @@ impl DdlTransaction<'_> {
     /// Takes SHARE locks by ascending keys, without holding up writers behind a long transaction or causing them a deadlock.
     fn lock_out_writers(&self, keys: &[u64]) -> Result<()> {
         let (transaction, mode) = (self.context.transaction, TableLockMode::Share);
-        transaction.interrupt().suspension.forbid();
         let mut lock_all = || -> Result<bool> {
             keys.iter().try_fold(true, |all, key| Ok(all && transaction.lock_table_within(*key, mode, PATIENCE_MS)?))
         };
@@ -133,7 +132,6 @@ impl DdlTransaction<'_> {
             return Ok(());
         }
         let (transaction, database) = (self.context.transaction, self.context.database);
-        transaction.interrupt().suspension.forbid();
         transaction.lock_table(new_tables_lock(database), TableLockMode::RowExclusive, WaitPolicy::Block)?;
         if known.is_none() || !table.is_partitioned() {
             return Ok(());

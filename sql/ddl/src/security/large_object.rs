@@ -86,7 +86,6 @@ impl DdlTransaction<'_> {
     /// Locks an object, and begins a step that has its newest state. 42704 if it does not exist.
     pub fn lock_large_object(&self, oid: Oid) -> Result<(TreeId, Metadata)> {
         let tree = self.catalog.large_objects().ok_or_else(|| undefined(oid))?;
-        self.context.transaction.interrupt().suspension.forbid();
         large_object::lock(&**self.context.transaction, tree, oid)?;
         self.next_step(StatementMode::WriteAtNewest)?;
         Ok((tree, LargeObjects { statement: &self.statement(), tree }.metadata(oid)?))

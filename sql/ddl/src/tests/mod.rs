@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::*;
@@ -12,6 +11,7 @@ use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use parking_lot::Mutex;
 
 use crate::{DdlContext, Notice};
 

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{ChangeFeed, Interrupt};
 use alluvium_storage::Lsn;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 pub use self::held::HeldSlot;
 pub use self::maintenance::{Databases, SlotStatus, Totals};

@@ -10,7 +10,6 @@ mod rows;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{FeedDescription, NewChange, Statement};
 use alluvium_catalog::changes::{Description, FilterResult, RowAction, RowChangeEncoder, encode_truncate};
 use alluvium_catalog::{Catalog, Oid, Published, PublishedActions, Table};
@@ -19,6 +18,7 @@ use alluvium_planner::stored::bind;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use self::identity::IdentityErrors;
 use crate::{Context, RowProgram};

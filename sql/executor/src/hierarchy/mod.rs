@@ -8,7 +8,6 @@ mod locks;
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Oid, PartitionSet, Table};
@@ -17,6 +16,7 @@ use alluvium_planner::{PlanContext, partition_key, plan, plan_member};
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 pub use locks::PartitionLocks;
+use parking_lot::Mutex;
 
 use super::compile::compile_member;
 use super::operators::eval_into;
@@ -213,9 +213,11 @@ impl Context {
         self.statement().lock_table(exec.catalog.lock_key(table), mode, WaitPolicy::Block)?;
         match exec.runner.as_ref().filter(|_| exec.store.catalog_version() > exec.catalog.version()) {
             None => Ok(exec.catalog.clone()),
-            // Reading it waits for the log, which a socket thread must not do.
-            Some(_) if self.allowance.get() != u32::MAX => Err(SqlError::beyond_allowance()),
-            Some(runner) => runner.newest_catalog(),
+            Some(runner) => {
+                // Reading the catalog waits for the log.
+                self.statement().interrupt().announce_long_work();
+                runner.newest_catalog()
+            }
         }
     }
 }

@@ -34,9 +34,7 @@ impl GateCode {
 
 /// Whether an error concerns the connection, the transaction or the server, and not the expression.
 fn is_of_environment(error: &SqlError) -> bool {
-    error.is_beyond_allowance()
-        || error.is_suspended()
-        || matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
+    matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
 }
 
 struct Gate {

@@ -604,7 +604,7 @@ impl RowWriter {
     ) -> Result<()> {
         check(new).or_else(|error| {
             // Triggers are given whole rows.
-            if self.triggers.is_some() || error.is_suspended() {
+            if self.triggers.is_some() {
                 return Err(error);
             }
             check(&self.whole_row(target, assignments, new, cx)?)?;

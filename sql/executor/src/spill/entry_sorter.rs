@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber;
 use alluvium_base::interrupt::Interrupt;
 use alluvium_storage::spill::{Sorted, Sorter, SpillSpace};
 
@@ -61,12 +60,8 @@ impl EntrySorter {
     /// The entries by key, one after another.
     pub(crate) fn sorted(self) -> Result<SortedEntries> {
         let memory = (!self.sorter.has_spilled()).then_some(self.memory);
-        let goes_on = || {
-            fiber::yield_if_preempted();
-            true
-        };
-        let sorted = self.sorter.finish_while(&goes_on).map_err(SqlError::of_spill)?;
-        Ok(SortedEntries { sorted: sorted.expect("nothing stops it"), _memory: memory })
+        let sorted = self.sorter.finish().map_err(SqlError::of_spill)?;
+        Ok(SortedEntries { sorted, _memory: memory })
     }
 
     /// The entries by key. `interrupt` ends the merge of runs that comes before the first one.
@@ -84,7 +79,6 @@ impl EntrySorter {
     pub fn finish(self, mut take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let mut sorted = self.sorted()?;
         while let Some((key, value)) = sorted.next_entry()? {
-            fiber::yield_if_preempted();
             take(key, value)?;
         }
         Ok(())

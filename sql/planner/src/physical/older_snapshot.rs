@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Transaction;
 use alluvium_catalog::snapshot::older_snapshot::{AdaptedCatalog, conflict};
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, Oid};
 use alluvium_syntax::ast::Dml;
+use parking_lot::Mutex;
 
 use crate::plan::{Node, Plan};
 use crate::{PlanContext, PlannedStatement};

@@ -1,6 +1,6 @@
 //! Classification of point plans: those that touch a handful of rows, by their shape or by the planner's estimate. Only
-//! these may start on a socket thread. Estimates can be wrong, so the rows read there are limited
-//! (`Session::fetch_quickly`).
+//! these may start on a thread that other connections need. Estimates can be wrong, so a search that reads many rows announces
+//! long work (`sql/executor/src/context.rs`).
 
 use alluvium_catalog::terms::TermClass;
 use alluvium_types::functions::Volatility;

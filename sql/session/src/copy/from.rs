@@ -101,8 +101,6 @@ impl Session {
                 SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security");
             return Err(error.with_hint("Use INSERT statements instead."));
         }
-        let suspension = &runner.context.interrupt.suspension;
-        suspension.allow(u32::from(suspension.spend()));
         let positions = column_positions(&table, columns)?;
         // What an INSERT of one row of parameters would do with defaults, coercions and checks, COPY does.
         let names: Vec<String> = positions.iter().map(|position| quoted(&table.columns[*position].name)).collect();
@@ -116,7 +114,6 @@ impl Session {
         };
         let (prepared, eval) = self.prepare_internal(&insert)?;
         let plan = runner.locked_plan(&prepared, &[])?;
-        suspension.forbid();
         let defaults = match options.default {
             Some(_) => self.field_defaults(table_name, &positions)?,
             None => Vec::new(),

@@ -20,7 +20,6 @@ pub(super) const MAX_URL_BYTES: usize = 2048;
 
 impl SessionContext {
     fn ledger_transaction(&self) -> Result<Arc<dyn Transaction>> {
-        self.interrupt.suspension.forbid();
         self.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))
     }
 

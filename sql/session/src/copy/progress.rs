@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Weak};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::Oid;
 use alluvium_executor::copy::CopyProgress;
 use alluvium_syntax::ast::{CopyEndpoint, CopyStatement};
 use alluvium_types::functions::system::information::CopyEntry;
+use parking_lot::Mutex;
 
 use crate::Session;
 

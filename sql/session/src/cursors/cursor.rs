@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_executor::{Execution, Keep};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
 use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
 
 use super::current_of::CursorTable;
 use super::open_cursors::{Cursor, missing_cursor};
@@ -131,7 +131,7 @@ impl Runner {
                 let context = self.exec_context(caller.clone(), values, eval.clone())?;
                 Source::Execution(Execution::open(plan.compiled.clone(), context)?.owning(caller.hold()?))
             }
-            None => self.start(&plan, values, eval.clone(), u32::MAX)?,
+            None => self.start(&plan, values, eval.clone())?,
         };
         let mut tables = None;
         if let Source::Execution(execution) = &source {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Mutex, MutexGuard};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::functions::system::information::CursorEntry;
 use hashbrown::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::current_of::CursorTable;
 use super::rows::CursorRows;

@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
 use alluvium_types::datetime::SECOND_US;
+use parking_lot::Mutex;
 
 pub use self::run::JobRun;
 use self::run::RunControl;

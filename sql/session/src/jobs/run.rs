@@ -3,13 +3,13 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{Statement, TransactionControl};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
+use parking_lot::Mutex;
 
 use super::receipt::{Progress, Receipt};
 use super::tables::{CronTables, literal};

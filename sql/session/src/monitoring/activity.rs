@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_catalog::{Database, Role};
 use alluvium_types::functions::system::access::Encryption;
 use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 /// The greatest process number of a client. Drivers read the numbers as signed, and the steps of vector indexes have the next ones.
 pub(crate) const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;

@@ -9,10 +9,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::PlanPeriod;
 use alluvium_settings::TrackedStatements;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::statements::prepared::CachedPlan;
 use crate::{Prepared, Server, SessionContext};

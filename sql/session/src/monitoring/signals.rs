@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Oid, SIGNAL_BACKEND_OID};
 use alluvium_types::Datum;
@@ -81,7 +81,7 @@ impl SessionContext {
                 break;
             }
             self.interrupt.check()?;
-            fiber::sleep(Duration::from_millis(POLL_MS));
+            blocking::sleep(Duration::from_millis(POLL_MS));
         }
         Ok(remaining())
     }

@@ -5,12 +5,12 @@
 use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::striped::Striped;
 use alluvium_base::supervision::unsupervised;
 use alluvium_types::functions::system::information::StatementTotals;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::plan_history::{PlanHistory, RecordedPlan, Uses};
 
@@ -29,7 +29,7 @@ pub(crate) struct Shaped {
 }
 
 impl Shaped {
-    /// Sessions share the result in a `OnceLock`, so the lexer's polls must neither cut it short nor suspend a fiber.
+    /// Sessions share the result in a `OnceLock`, so the lexer's polls must not cut it short.
     pub(crate) fn new(text: &str) -> Shaped {
         let text = unsupervised(|| alluvium_syntax::without_literals(text));
         let id = foldhash::quality::FixedState::default().hash_one(text.as_str()) as i64;

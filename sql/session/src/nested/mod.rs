@@ -14,7 +14,6 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Statement;
 use alluvium_catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
 use alluvium_executor::Execution;
@@ -24,6 +23,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
+use parking_lot::Mutex;
 
 pub(crate) use self::call::procedure_columns;
 pub(crate) use self::procedural::{Instances, in_source};
@@ -340,7 +340,7 @@ impl<'s> Nested<'s> {
                 let context = runner.exec_context(statement.clone(), values, eval)?;
                 Source::Execution(Execution::open(plan.compiled.clone(), context)?)
             }
-            _ => runner.start(plan, values, eval, u32::MAX)?,
+            _ => runner.start(plan, values, eval)?,
         };
         let reads = matches!(source, Source::Execution(_)) && !plan.planned.tables.is_empty();
         Ok(Rows::Plan { _tables: reads.then(|| runner.use_tables_of(plan)), source })

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::{Function, Oid};
 use alluvium_executor::TriggerCall;
 use alluvium_plpgsql::{Call, Declaration, Emit, Host, Instance, Parameter, Program, RoutineKind, Types};
@@ -11,6 +10,7 @@ use alluvium_syntax::ast::Do;
 use alluvium_types::functions::Volatility;
 use alluvium_types::{BaseType, DataType, Datum, Row};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::{Nested, Snapshot};
 use crate::routines::Invocation;

@@ -162,7 +162,6 @@ impl Nested<'_> {
         }
         let Parameters { values, types, variables } = parameters;
         let variables = variables.map(|variables| VariableValues { variables, types, values, source: &parsed.source });
-        self.runner.context.interrupt.suspension.forbid();
         let tag = self.runner.execute_ddl(statement, &parsed.source, variables)?;
         Ok(NestedRows::done(row_count(&tag)))
     }

@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::Oid;
 use alluvium_storage::Lsn;
 use hashbrown::{HashMap, HashSet};
 pub(super) use inbox::Inbox;
+use parking_lot::Mutex;
 use spool::{CurrentFile, Entry, Spool};
 
 use super::{Server, Session, SessionContext};

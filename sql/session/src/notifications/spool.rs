@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_storage::spill::{BlockFile, BlockPlace, SpillSpace};
+use parking_lot::Mutex;
 
 /// The memory of a spool. Beyond it, the entries become a block on disk.
 const BLOCK_BYTES: usize = 64 << 10;

@@ -112,11 +112,8 @@ impl SessionContext {
 
     /// The runner for a routine that an expression calls.
     pub(crate) fn routine_runner(self: Arc<Self>) -> Result<Runner> {
-        // A socket thread runs no user-defined code: the statement starts again elsewhere.
-        if self.is_quick.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(SqlError::beyond_allowance());
-        }
-        self.interrupt.suspension.forbid();
+        // A routine can take any time, and a plan does not show all calls: the constraint of a domain may make one.
+        self.interrupt.announce_long_work();
         let outside = || SqlError::unsupported("calling a function outside of a transaction");
         Ok(Runner { transaction: self.transaction().ok_or_else(outside)?, context: self })
     }

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::{Catalog, Function};
 use alluvium_planner::binder::Variables;
 use alluvium_syntax::Print;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
+use parking_lot::Mutex;
 
 use super::sql_result::ResultForm;
 use super::{Emit, Invocation};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::{Privilege, Relation};
 use alluvium_ddl::DdlContext;
 use alluvium_executor::StatementRunner;
 use alluvium_syntax::ast::{LockTable, ParsedStatement, Statement};
+use parking_lot::Mutex;
 use rand::RngCore;
 
 use super::Runner;
@@ -54,7 +54,6 @@ impl Runner {
     /// The same with the temporary objects as they are.
     #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
     pub fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
-        self.context.interrupt.suspension.forbid();
         self.context.note_work(true, true);
         let runner: Arc<dyn StatementRunner> = self.context.clone();
         let eval = self.context.eval_context();
@@ -86,10 +85,6 @@ impl Runner {
         let is_nested = self.context.is_in_ddl.swap(true, Ordering::Relaxed);
         let result = run(&context);
         self.context.is_in_ddl.store(is_nested, Ordering::Relaxed);
-        // The next attempt gives the notices again.
-        if result.as_ref().is_err_and(SqlError::is_suspended) {
-            return result;
-        }
         for notice in notices.into_inner() {
             self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
         }

@@ -123,24 +123,17 @@ impl StatementRunner for SessionContext {
 }
 
 impl Runner {
-    /// The runner of a session's transaction, for work that an execution asks for. Such work cannot be repeated.
+    /// The runner of a session's transaction, for work that an execution asks for.
     pub fn of(context: Arc<SessionContext>) -> Result<Self> {
-        context.interrupt.suspension.forbid();
         let transaction =
             context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
         Ok(Self { context, transaction })
     }
 
-    /// Starts a plan whose tables are locked. `allowance`: the rows that its searches may read.
+    /// Starts a plan whose tables are locked.
     #[inline]
-    pub fn start(
-        &self,
-        plan: &CachedPlan,
-        parameters: Arc<[Datum]>,
-        eval: Arc<EvalContext>,
-        allowance: u32,
-    ) -> Result<Source> {
-        self.run_opened(plan, self.open_plan(plan, parameters, eval)?, allowance, |_| ())
+    pub fn start(&self, plan: &CachedPlan, parameters: Arc<[Datum]>, eval: Arc<EvalContext>) -> Result<Source> {
+        self.run_opened(plan, self.open_plan(plan, parameters, eval)?)
     }
 
     /// Begins the statement of a plan whose tables are locked. Nothing is read yet.
@@ -152,29 +145,16 @@ impl Runner {
         Ok(Execution::open(plan.compiled.clone(), context)?.owning(statement))
     }
 
-    /// The rest of [`Runner::start`]. `keep` gets the execution if a lock wait suspends it.
+    /// The rest of [`Runner::start`].
     #[inline]
-    pub fn run_opened(
-        &self,
-        plan: &CachedPlan,
-        mut execution: Execution,
-        allowance: u32,
-        keep: impl FnOnce(Execution),
-    ) -> Result<Source> {
-        self.context.note_work(!plan.small && allowance == u32::MAX, plan.locks_rows);
-        execution.allow(allowance);
+    pub fn run_opened(&self, plan: &CachedPlan, mut execution: Execution) -> Result<Source> {
+        self.context.note_work(!plan.small && !plan.reads_ranges, plan.locks_rows);
         if !plan.compiled.writes_rows() {
             return Ok(Source::Execution(execution));
         }
         // Triggers and functions that it calls must not change the definitions of its tables.
         let _tables = (!plan.point).then(|| self.use_tables_of(plan));
-        let finished = match execution.run_out() {
-            Err(error) if error.is_suspended() => {
-                keep(execution);
-                return Err(error);
-            }
-            other => other?,
-        };
+        let finished = execution.run_out()?;
         execution.complete()?;
         Ok(Source::Finished(finished))
     }

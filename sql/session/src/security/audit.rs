@@ -144,8 +144,6 @@ impl SessionContext {
         };
         let (result, text) = if text.len() <= MAX_TEXT_BYTES { (run(), text.as_str()) } else { (too_long(), "") };
         match &result {
-            // It will run again.
-            Err(error) if error.is_suspended() => {}
             // The log reports its own failure, and the statement fails anyway.
             Err(error) => drop(self.audit(AuditEvent::DdlFailed { sqlstate: error.code(), role, command, text })),
             Ok(_) => {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
 use alluvium_types::functions::system::access::{Encryption, RuleEntry};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::identity::set_role;
 use crate::monitoring::activity::TransactionCounts;
@@ -215,8 +215,6 @@ impl Server {
             copy_in: None,
             commit_lsn: None,
             deferrable: None,
-            allowance: u32::MAX,
-            restart: Default::default(),
             logged: None,
             uncommitted: None,
             settings_version: 0,

@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_settings::{SavedSetting, SettingRole, Settings};
+use parking_lot::Mutex;
 
 use crate::SessionContext;
 use crate::cursors::open_cursors::HiddenCursors;

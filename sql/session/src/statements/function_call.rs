@@ -30,14 +30,11 @@ impl Session {
         self.prepare(NAME, &call.text, &call.parameters)?;
         let bound = self.bind(NAME, NAME, formats, arguments, &[result]);
         self.close_statement(NAME);
-        // A lock wait keeps the thread.
-        let may_suspend = std::mem::take(&mut self.restart.is_enabled);
         let mut limit = u64::MAX;
         let done = bound.and_then(|()| {
             while let Fetched::Paused = self.fetch(NAME, &mut limit, sink)? {}
             Ok(())
         });
-        self.restart.is_enabled = may_suspend;
         self.close_portal(NAME);
         done
     }

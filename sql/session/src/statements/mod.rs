@@ -8,6 +8,5 @@ pub(crate) mod plan_dependencies;
 pub(crate) mod portal;
 pub(crate) mod portal_map;
 pub(crate) mod prepared;
-pub(crate) mod restart;
 pub(crate) mod simple;
 pub(crate) mod table_sizes;

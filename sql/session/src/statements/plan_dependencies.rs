@@ -4,10 +4,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
 use alluvium_planner::PlannedStatement;
 use alluvium_types::BaseType;
+use parking_lot::Mutex;
 
 /// The session state that planning reads, besides the catalog. Sessions with equal environments share plans.
 #[derive(Debug, Default, PartialEq, Eq)]

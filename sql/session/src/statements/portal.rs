@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store;
 use alluvium_catalog::Oid;
 use alluvium_executor::{Execution, Keep};
 use alluvium_planner::PlannedStatement;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
+use alluvium_syntax::ast::{Execute, ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
 
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use crate::context::EarlierEval;
@@ -23,6 +23,7 @@ use crate::cursors::rows::{CursorRows, Walk, Walked};
 use crate::monitoring::statement_statistics::Call;
 use crate::nested::Nested;
 use crate::runner::Source;
+use crate::transactions::block::Block;
 use crate::{Format, Prepared, Session, SessionContext};
 
 /// A statement bound to its parameters.
@@ -40,8 +41,6 @@ pub struct Portal {
     pub(crate) spent_us: i64,
     /// The page reads of its earlier fetches.
     pub(crate) reads: Option<Box<PageReads>>,
-    /// It has turned out to read more than was thought.
-    pub(crate) is_long: bool,
     /// Its plan only reads, and that much.
     pub(crate) is_bulk: bool,
     /// The plan that it runs, if that was chosen before, its tables locked.
@@ -172,8 +171,6 @@ pub trait RowSink {
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool>;
 }
 
-/// Rows that a statement may find by indexes on a thread that others wait for: a tenth of a millisecond.
-const MAX_QUICK_ROWS: u32 = 256;
 /// Text and values of a statement that may run on a thread that others wait for, bytes.
 const MAX_QUICK_BYTES: usize = 8 << 10;
 
@@ -181,6 +178,12 @@ impl Session {
     /// Whether values of so many bytes are read in microseconds.
     pub fn is_quick_to_bind(parameters: &[Option<&[u8]>]) -> bool {
         parameters.iter().flatten().map(|value| value.len()).sum::<usize>() <= MAX_QUICK_BYTES
+    }
+
+    /// The text of a statement, if binding it begins the transaction and might wait for a lock.
+    pub fn text_of_locking_bind(&self, statement: &str) -> Option<String> {
+        let prepared = self.named_statement(statement).ok()?.prepared;
+        prepared.has_custom_parameters().then(|| prepared.text().to_owned())
     }
 
     /// Bind message. `parameters` are the values on the wire, decoded by the statement's types.
@@ -301,12 +304,6 @@ impl Session {
 
     fn is_quick(&self, portal: &Portal) -> bool {
         let Some(parsed) = &portal.prepared.parsed else { return true };
-        if let Some((_, was_quick)) = &self.restart.execution {
-            return *was_quick;
-        }
-        if portal.is_long {
-            return false;
-        }
         match (&portal.state, &parsed.ast) {
             (State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_), _) => false,
             (State::Rows { .. } | State::Done | State::Failed, _) => true,
@@ -333,36 +330,6 @@ impl Session {
         !self.context.is_heavy()
     }
 
-    /// [`Session::fetch`] for [`SchedulingClass::Point`], on a thread that others wait for. `None`: it reads more than
-    /// was thought. Forget what it gave, and fetch again where it may take its time.
-    pub fn fetch_quickly(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Option<Fetched>> {
-        let before = *limit;
-        self.allowance = MAX_QUICK_ROWS;
-        self.context.is_quick.store(true, Ordering::Relaxed);
-        let fetched = self.fetch(name, limit, sink);
-        self.context.is_quick.store(false, Ordering::Relaxed);
-        self.allowance = u32::MAX;
-        match fetched {
-            Err(error) if error.is_beyond_allowance() => {
-                if let Some(portal) = self.portals.get_mut(name) {
-                    (portal.state, portal.rows, portal.is_long) = (State::New, 0, true);
-                    portal.prepared.note_long_execution();
-                }
-                *limit = before;
-                Ok(None)
-            }
-            other => {
-                // It may go on elsewhere.
-                if let Some(Portal { state: State::Running(running), .. }) = self.portals.get(name)
-                    && let Source::Execution(execution) = &running.source
-                {
-                    execution.allow(u32::MAX);
-                }
-                other.map(Some)
-            }
-        }
-    }
-
     /// Execute message: runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
@@ -373,12 +340,15 @@ impl Session {
             .get_mut(name)
             .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take(), portal.suspended_rows));
         let reads_before = self.context.server.store.page_reads();
-        let begun_us = self.restart.begun_us.unwrap_or_else(|| (self.context.server.clock)());
-        let fetched = self.advance(name, limit, sink).map_err(|error| {
-            self.restart.begun_us = error.is_suspended().then_some(begun_us);
-            self.with_schema_name(error)
-        })?;
+        let begun_us = (self.context.server.clock)();
+        self.context.interrupt.begin_work();
+        let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
         let Some((prepared, before_us, earlier_reads, suspended_rows)) = prepared else { return Ok(fetched) };
+        if self.context.interrupt.has_run_long() {
+            // The statement may have been taken for point work. Its next executions and its commit are not.
+            prepared.note_long_execution();
+            self.context.note_work(!matches!(self.block, Block::Idle), false);
+        }
         let mut reads = self.context.server.store.page_reads() - reads_before;
         if let Some(earlier) = earlier_reads {
             reads += *earlier;
@@ -434,7 +404,7 @@ impl Session {
         if matches!(portal.state, State::New) {
             let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
             if is_plannable(&parsed_statement(&prepared).ast) {
-                return self.attempt(|session| session.first_fetch(name, &prepared, parameters, limit, sink));
+                return self.first_fetch(name, &prepared, parameters, limit, sink);
             } else {
                 let parsed = parsed_statement(&prepared);
                 let ran = match &parsed.ast {
@@ -443,10 +413,6 @@ impl Session {
                     Statement::Do(code) => Nested::in_session(self, parsed)?
                         .run_do(code, &parsed.source)
                         .and_then(|()| crate::utility::done("DO")),
-                    // Routines also call `run_utility` for COPY, and cannot be suspended.
-                    Statement::Copy(_) => {
-                        self.attempt(|session| session.run_utility(parsed, &parameters, &prepared.parameters))
-                    }
                     _ => self.run_utility(parsed, &parameters, &prepared.parameters),
                 };
                 match ran? {
@@ -483,8 +449,26 @@ impl Session {
         })
     }
 
-    /// One attempt to start a portal's plan and to give its first rows. A suspension leaves the portal new.
-    pub(super) fn first_fetch(
+    /// The first fetch of a portal with SQL's EXECUTE.
+    fn execute_sql(
+        &mut self,
+        portal: &str,
+        execute: &Execute,
+        parsed: &ParsedStatement,
+        limit: &mut u64,
+        sink: &mut dyn RowSink,
+    ) -> Result<Fetched> {
+        self.check_acceptable(Some(&parsed.ast))?;
+        let named = self.named_statement(&execute.name.name)?;
+        let values = self.runner()?.execute_values(&named.prepared, execute, parsed)?;
+        let own = self.portals.get_mut(portal).expect("still there");
+        own.runs = Some(named.runs);
+        own.executed = Some(Box::new((named.prepared.clone(), values.clone())));
+        self.first_fetch(portal, &named.prepared, values, limit, sink)
+    }
+
+    /// Starts a portal's plan, and gives its first rows.
+    fn first_fetch(
         &mut self,
         name: &str,
         prepared: &Prepared,
@@ -500,32 +484,15 @@ impl Session {
             let sent = &self.portals.get(name).expect("still there").prepared;
             self.context.record_plan(sent, prepared, &plan);
         }
-        let execution = match self.restart.execution.take() {
-            Some((execution, _)) => execution,
-            None => self.open_portal(name, &plan, parameters)?,
-        };
-        if !plan.small && plan.cost() > super::restart::MAX_COST {
-            self.context.interrupt.suspension.forbid();
-        }
-        let (mut suspended, whole_limit) = (None, *limit);
-        let started = self.run_opened(&plan, execution, |execution| suspended = Some(execution));
+        let execution = self.open_portal(name, &plan, parameters)?;
+        let started = self.run_opened(&plan, execution);
         let fetched = started.and_then(|state| {
             self.set_started(name, state).is_bulk = plan.bulk;
             if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
         });
         let Some(portal) = self.portals.get_mut(name) else { return fetched };
-        let Err(error) = &fetched else {
+        if fetched.is_ok() {
             portal.started_plan = Some(plan);
-            return fetched;
-        };
-        if error.is_suspended() {
-            if let State::Running(running) = std::mem::replace(&mut portal.state, State::New)
-                && let (Source::Execution(execution), _) = running.into_parts()
-            {
-                suspended = Some(execution);
-            }
-            (portal.plan, portal.rows, *limit) = (Some(plan), 0, whole_limit);
-            self.restart.execution = suspended.map(|execution| (execution, self.allowance != u32::MAX));
         } else if matches!(portal.state, State::Running(_)) {
             portal.state = State::Failed;
         }
@@ -535,8 +502,8 @@ impl Session {
     /// Counts the execution of a portal's plan, whose tables are locked, and begins its statement.
     fn open_portal(&mut self, name: &str, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
         // The plan for an older snapshot may lack the index that makes the cached one quick.
-        if !plan.point && !plan.reads_ranges && self.allowance != u32::MAX {
-            return Err(SqlError::beyond_allowance());
+        if !plan.point && !plan.reads_ranges {
+            self.context.interrupt.announce_long_work();
         }
         let portal = self.portals.get_mut(name).expect("still there");
         if plan.reads_ranges {
@@ -558,10 +525,8 @@ impl Session {
 
     pub(crate) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<State> {
         let plan = self.runner()?.locked_plan(prepared, &parameters)?;
-        // Only `first_fetch` keeps the snapshot for another attempt.
-        self.context.interrupt.suspension.forbid();
         let execution = self.open_plan(&plan, parameters, None)?;
-        self.run_opened(&plan, execution, |_| ())
+        self.run_opened(&plan, execution)
     }
 
     /// Starts a query whose rows SQL reads.
@@ -586,10 +551,9 @@ impl Session {
         runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))
     }
 
-    /// `keep` gets the execution if a lock wait suspends it.
-    fn run_opened(&self, plan: &CachedPlan, execution: Execution, keep: impl FnOnce(Execution)) -> Result<State> {
+    fn run_opened(&self, plan: &CachedPlan, execution: Execution) -> Result<State> {
         let (runner, eval) = (self.block.runner().expect("an execution has a transaction"), execution.eval());
-        let source = runner.run_opened(plan, execution, self.allowance, keep)?;
+        let source = runner.run_opened(plan, execution)?;
         let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
         Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
     }
@@ -734,7 +698,6 @@ impl Portal {
             spent_us: 0,
             reads: None,
             suspended_rows: 0,
-            is_long: false,
             is_bulk: false,
             plan: None,
             started_plan: None,

@@ -20,57 +20,27 @@ const SIMPLE: &str = "";
 /// Result columns of a statement that has been started; none for one without rows.
 pub type Columns = Option<Arc<[OutputColumn]>>;
 
-/// A statement that was suspended while it locked its tables.
-pub(super) enum Unstarted {
-    /// The plan cache has its shape.
-    Parsed(Box<ParsedStatement>),
-    Planned(Arc<Prepared>),
-}
-
 impl Session {
     /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
     pub fn run_statement(&mut self, parsed: ParsedStatement) -> Result<Columns> {
         self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
-        self.start_parsed(parsed)
-    }
-
-    /// Continues a [`Session::run_statement`] that a lock wait has suspended.
-    pub fn resume_statement(&mut self) -> Result<Columns> {
-        match self.restart.unstarted.take().ok_or_else(|| SqlError::internal("no statement is suspended"))? {
-            Unstarted::Parsed(parsed) => self.start_parsed(*parsed),
-            Unstarted::Planned(prepared) => self.start_planned(prepared),
-        }
-    }
-
-    /// Passes on an error. If it is a suspension, keeps the statement for [`Session::resume_statement`].
-    fn keep_unstarted(&mut self, statement: Unstarted, error: SqlError) -> SqlError {
-        self.restart.unstarted = error.is_suspended().then_some(statement);
-        error
-    }
-
-    fn start_parsed(&mut self, parsed: ParsedStatement) -> Result<Columns> {
         // Part of a message, in a dump for example; a whole message has been looked up already.
         if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
             && parsed.text.len() <= MAX_TEXT_BYTES
             && let Some((prepared, values)) = self.known_shape(&parsed.text)?
-            && let Some(started) = self.start_simple(&prepared, values).transpose()
+            && let Some(columns) = self.start_simple(&prepared, values)?
         {
-            return started.map_err(|error| self.keep_unstarted(Unstarted::Parsed(Box::new(parsed)), error));
+            return Ok(columns);
         }
-        let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
-        self.start_planned(prepared)
-    }
-
-    fn start_planned(&mut self, mut prepared: Arc<Prepared>) -> Result<Columns> {
+        let mut prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
         loop {
             if !prepared.parameters.is_empty() {
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
             }
-            match self.start_simple(&prepared, Arc::from([])) {
-                Ok(Some(columns)) => return self.keep_simple(&prepared).map(|()| columns),
-                Ok(None) => prepared = Arc::new(self.prepare_parsed(prepared.parsed.clone(), &[])?),
-                Err(error) => return Err(self.keep_unstarted(Unstarted::Planned(prepared), error)),
+            match self.start_simple(&prepared, Arc::from([]))? {
+                Some(columns) => return self.keep_simple(&prepared).map(|()| columns),
+                None => prepared = Arc::new(self.prepare_parsed(prepared.parsed.clone(), &[])?),
             }
         }
     }
@@ -91,7 +61,7 @@ impl Session {
             },
         };
         let started = self.start_simple(&prepared, values);
-        if started.as_ref().map_or_else(|error| !error.is_suspended(), Option::is_some)
+        if !matches!(started, Ok(None))
             && let Some(parsed) = &prepared.parsed
         {
             self.log_statement(&parsed.ast, text);
@@ -135,11 +105,7 @@ impl Session {
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
         let mut portal = Portal::new(prepared.clone(), values, formats);
         if prepared.has_plan() {
-            // The statement is prepared anew, and keeps a lock that it has waited for.
-            if self.context.interrupt.suspension.has_request() && !self.still_means(prepared)? {
-                return Ok(None);
-            }
-            let locked = self.attempt(|session| session.runner()?.locked_plan_if_same(prepared, &portal.parameters))?;
+            let locked = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)?;
             let Some(plan) = locked else { return Ok(None) };
             if !self.still_means(prepared)? {
                 return Ok(None);
@@ -220,15 +186,6 @@ impl Session {
         Ok(fetched)
     }
 
-    /// [`Session::fetch_quickly`] for the simple query's statement.
-    pub fn fetch_simple_quickly(&mut self, sink: &mut dyn RowSink) -> Result<Option<Fetched>> {
-        let fetched = self.fetch_quickly(SIMPLE, &mut u64::MAX.clone(), sink)?;
-        if !matches!(fetched, None | Some(Fetched::Paused | Fetched::CopyOut { .. })) {
-            self.portals.remove(SIMPLE);
-        }
-        Ok(fetched)
-    }
-
     /// Ends the simple query's portal.
     pub fn close_simple(&mut self) {
         self.portals.remove(SIMPLE);
@@ -237,11 +194,6 @@ impl Session {
     /// [`Session::scheduling_class`] of the simple query's statement.
     pub fn simple_scheduling_class(&self) -> SchedulingClass {
         self.scheduling_class(SIMPLE)
-    }
-
-    /// [`Session::may_lock_late`] of the simple query's statement.
-    pub fn simple_may_lock_late(&self) -> bool {
-        self.may_lock_late(SIMPLE)
     }
 }
 

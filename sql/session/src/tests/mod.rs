@@ -609,9 +609,9 @@ fn statements_are_counted_by_their_shape() {
     assert_eq!(query(&mut session, found), "SELECT 0");
 }
 
-/// A statement estimated to be small starts on a shared thread, and restarts elsewhere if it reads many rows.
+/// A statement estimated to be small starts on a shared thread, and announces long work if it reads many rows.
 #[test]
-fn a_quick_statement_that_reads_much_begins_anew() {
+fn a_quick_statement_that_reads_much_announces_it() {
     let server = server();
     let mut session = connect(&server);
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY, b int)");
@@ -627,28 +627,19 @@ fn a_quick_statement_that_reads_much_begins_anew() {
     session.prepare("count", "UPDATE t SET a = a + 10000 WHERE b = $1", &[]).expect("it is sound");
     let mut run = |statement: &str, value: &[u8]| {
         session.bind("", statement, &[], &[Some(value)], &[]).expect("a number");
-        let (mut lines, mut limit, mut again) = (Lines::default(), u64::MAX, 0);
-        loop {
-            let is_quick = session.scheduling_class("") == SchedulingClass::Point;
-            let fetched = match is_quick {
-                true => session.fetch_quickly("", &mut limit, &mut lines).expect("it runs"),
-                false => Some(session.fetch("", &mut limit, &mut lines).expect("it runs")),
-            };
-            match fetched {
-                Some(Fetched::Complete(tag)) => {
-                    session.end_statement_group().expect("it commits");
-                    return (again, lines.0.len(), tag);
-                }
-                Some(_) => panic!("{statement} did not complete"),
-                None => (again, lines) = (again + 1, Lines::default()),
-            }
-        }
+        let mut lines = Lines::default();
+        let Fetched::Complete(tag) = session.fetch("", &mut u64::MAX.clone(), &mut lines).expect("it runs") else {
+            panic!("{statement} did not complete")
+        };
+        let has_run_long = session.context().interrupt.has_run_long();
+        session.end_statement_group().expect("it commits");
+        (has_run_long, lines.0.len(), tag)
     };
     run("find", b"7");
-    assert_eq!(run("find", b"7"), (0, 1, "SELECT 1".to_owned()));
-    assert_eq!(run("find", b"0"), (1, 3000, "SELECT 3000".to_owned()));
+    assert_eq!(run("find", b"7"), (false, 1, "SELECT 1".to_owned()));
+    assert_eq!(run("find", b"0"), (true, 3000, "SELECT 3000".to_owned()));
     run("count", b"8");
-    assert_eq!(run("count", b"0"), (1, 0, "UPDATE 3000".to_owned()));
+    assert_eq!(run("count", b"0"), (true, 0, "UPDATE 3000".to_owned()));
     assert_eq!(query(&mut session, "SELECT count(*), min(a), max(a) FROM t WHERE b = 0"), "3000|11001|14000 SELECT 1");
 }
 
@@ -695,12 +686,10 @@ fn run_range(session: &mut Session, value: &[u8]) -> (bool, bool, usize) {
     session.bind("", "range", &[], &[Some(value)], &[]).expect("a valid value");
     let (mut lines, mut limit) = (Lines::default(), u64::MAX);
     let began = session.scheduling_class("") == SchedulingClass::Point;
-    let ended = began && session.fetch_quickly("", &mut limit, &mut lines).expect("it runs").is_some();
-    if !ended {
-        lines = Lines::default();
-        session.fetch("", &mut limit, &mut lines).expect("it runs");
-    }
-    assert_eq!(session.commit_is_quick(), ended);
+    session.fetch("", &mut limit, &mut lines).expect("it runs");
+    let has_run_long = session.context().interrupt.has_run_long();
+    assert_eq!(session.commit_is_quick(), !has_run_long);
+    let ended = began && !has_run_long;
     session.end_statement_group().expect("it commits");
     (began, ended, lines.0.len())
 }

@@ -64,7 +64,6 @@ impl SessionContext {
         if !held && !self.server.store.lock_for_session(&self.interrupt, key, exclusive, wait)? {
             return Ok(false);
         }
-        self.interrupt.suspension.forbid();
         *self.advisory.lock().entry((key, exclusive)).or_default() += 1;
         Ok(true)
     }

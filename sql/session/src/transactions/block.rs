@@ -116,20 +116,11 @@ impl Session {
         }
         let open = self.block.open().expect("neither idle nor failed");
         if open.is_serializable && !open.started {
-            self.context.sign_transaction();
+            self.context.identify_transaction();
             self.context.defer_snapshot(&*open.runner.transaction, self.deferrable)?;
         }
         open.started = true;
         Ok(&open.runner)
-    }
-
-    /// Whether a statement might wait for a turn or a safe snapshot. Those waits precede the first attempt, and are never suspended.
-    pub fn may_await_snapshot(&self) -> bool {
-        match &self.block {
-            Block::Implicit(open) | Block::Explicit(open) => open.is_serializable,
-            Block::Idle => self.context.settings.lock().typed().default_isolation == IsolationLevel::Serializable,
-            Block::Failed(_) => false,
-        }
     }
 
     /// Whether a statement runs in a transaction block, explicit or implicit.
@@ -438,11 +429,6 @@ impl Session {
         matches!(self.block, Block::Implicit(_))
     }
 
-    /// Whether the commit has constraints to check or triggers to fire.
-    pub fn has_deferred_checks(&self) -> bool {
-        self.context.is_heavy() && !self.context.deferred().is_empty()
-    }
-
     /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
     pub fn end_statement_group(&mut self) -> Result<()> {
         if self.has_implicit_transaction() {
@@ -461,7 +447,6 @@ impl Session {
     /// A statement failed: its writes go; an implicit transaction is rolled back, a block is failed.
     pub fn statement_failed(&mut self) {
         self.count_without_commit();
-        self.end_attempts();
         self.copy_in = None;
         self.context.abandon_slots();
         self.context.interrupt.clear();

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_storage::Lsn;
 use alluvium_types::Datum;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::SessionContext;
 

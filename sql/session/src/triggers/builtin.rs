@@ -73,7 +73,7 @@ impl Runner {
         let prepared = self.prepare_unchecked(query, &[DataType::TEXT; 2])?;
         let values: Arc<[Datum]> = Arc::from([Datum::text(configuration), Datum::text(document.join(" "))]);
         let (plan, mut computed) = (self.locked_plan(&prepared, &values)?, Row::new());
-        self.start(&plan, values, self.context.eval_context(), u32::MAX)?.next(&mut computed)?;
+        self.start(&plan, values, self.context.eval_context())?.next(&mut computed)?;
         let mut row = new.to_vec();
         row[vector] = computed.pop().unwrap_or(Datum::Null);
         Ok(row)

@@ -42,12 +42,8 @@ impl Runner {
         if self.context.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
             return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
         }
-        let suspension = &self.context.interrupt.suspension;
-        let may_suspend = suspension.spend();
-        suspension.forbid();
         if !self.may_fire_event_triggers(statement)? {
             return self.with_ddl(|context| {
-                suspension.allow(u32::from(may_suspend));
                 alluvium_ddl::execute_with(statement, source, variables, context).map(|tag| tag.0)
             });
         }

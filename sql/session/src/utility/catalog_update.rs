@@ -84,7 +84,7 @@ impl Runner {
             return Err(denied("table", &name.name));
         }
         let plan = self.locked_plan(&self.prepare_with(parsed.part(update.query()), parameters)?, parameters.values)?;
-        let mut source = self.start(&plan, parameters.values.clone(), self.context.eval_context(), u32::MAX)?;
+        let mut source = self.start(&plan, parameters.values.clone(), self.context.eval_context())?;
         let (mut row, mut rows) = (Row::new(), Vec::new());
         while source.next(&mut row)? {
             rows.push(std::mem::take(&mut row));

@@ -23,7 +23,6 @@ use super::cursors::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::runner::Runner;
 use super::statements::prepared::{duplicate_statement, is_plannable, text_column};
-use super::statements::restart::begins_with_lock;
 use super::{Columns, Fetched, Prepared, Session, SessionContext, Severity};
 
 /// The result of a utility statement.
@@ -119,7 +118,7 @@ impl Session {
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "LOCK TABLE can only be used in transaction blocks",
             )),
-            Statement::Lock(_) => done(&self.attempt(|session| session.runner()?.run_command(parsed))?),
+            Statement::Lock(_) => done(&self.runner()?.run_command(parsed)?),
             Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
                 done(&self.runner()?.run_command(parsed)?)
             }
@@ -151,13 +150,9 @@ impl Session {
                     self.begin_implicit()?;
                     self.set_transaction_modes(TransactionModes { read_only: Some(false), ..Default::default() })?;
                 }
-                let run = |session: &mut Self| {
-                    let runner = session.runner()?;
-                    let execute = || runner.run_command(parsed).map_err(|error| in_source(error, &parsed.source));
-                    runner.with_subscription_steps(statement, is_in_block, execute)
-                };
-                let tag = if begins_with_lock(statement) { self.attempt(run) } else { run(self) };
-                done(&tag?)
+                let runner = self.runner()?;
+                let execute = || runner.run_command(parsed).map_err(|error| in_source(error, &parsed.source));
+                done(&runner.with_subscription_steps(statement, is_in_block, execute)?)
             }
             Statement::Call(_) | Statement::Do(_) | Statement::Execute(_) => {
                 Err(SqlError::internal("CALL, DO and EXECUTE must run in a portal"))

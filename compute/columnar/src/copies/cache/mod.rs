@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::supervision::unsupervised;
 use alluvium_storage::local_cache::{LocalCache, LocalFile, Location};
 use arrow::datatypes::DataType;
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 
 use crate::columns::packed::Column;
 use crate::copies::stored::{decode_column, encode_column};

@@ -20,7 +20,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Leaf;
 use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
@@ -29,6 +28,7 @@ use bytes::Bytes;
 use format::{FormatError, Reader, Writer};
 pub(crate) use format::{decode_column, encode_column, unshared};
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::timeout;

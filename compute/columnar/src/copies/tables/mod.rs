@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::priority::lower_priority;
 use alluvium_base::store::{
     Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy,
@@ -19,6 +18,7 @@ use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::BaseType;
 use alluvium_types::functions::system::information::EngineTable;
 use bytes::Bytes;
+use parking_lot::Mutex;
 pub(crate) use storing::Storing;
 use tokio::time::Instant;
 pub(crate) use upkeep::Schedule;

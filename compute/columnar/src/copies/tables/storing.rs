@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{self, Mutex};
 use alluvium_base::store::Interrupt;
 use alluvium_storage::TreeId;
 use alluvium_storage::object::ObjectStore;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
@@ -53,8 +53,7 @@ impl Storing {
         };
         if is_due {
             let refresh = async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await };
-            let refreshed = if fiber::is_running() { fiber::block_on(refresh) } else { self.runtime.block_on(refresh) };
-            match refreshed {
+            match self.runtime.block_on(refresh) {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "cannot list the columnar table copies in the object store"),
                 Err(_) => tracing::warn!("timed out listing the columnar table copies in the object store"),

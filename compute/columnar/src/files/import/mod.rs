@@ -123,8 +123,6 @@ fn feed(
 /// Starts the thread that reads a file. It ends with the file, or when the queue's receiver is dropped.
 fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> {
     let (parser, has_column_list) = (copy.parser().clone(), copy.has_column_list());
-    // The reader shares the context. Its first read of the catalog could block the statement's thread, with all its fibers.
-    parser.eval().types();
     let read = move || {
         lower_priority();
         let outcome = match parser.format() {

@@ -4,9 +4,9 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::interrupt::{Interrupt, Signature};
+use alluvium_base::interrupt::{Interrupt, Login};
+use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
-use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
 use super::rows;
@@ -20,10 +20,6 @@ use crate::serializable::footprint::Footprint;
 use crate::serializable::history::{Commits, History, LIMIT_BYTES, LIST_LIMIT, RANGE_LIMIT_KEYS};
 use crate::serializable::key_map::KeyMap;
 use crate::serializable::publisher::STALLED_UPDATES;
-use crate::serializable::retries::{ALLOWANCE, LONGEST_PAUSE, Retries, SERIES_LIMIT};
-use crate::serializable::rounds::{
-    FAILURES_BEFORE_ROUND, MISSED_CHANCES, ROUND_SHARE, Rounds, STREAK_LIMIT, STREAK_PAUSE,
-};
 use crate::serializable::safe_snapshots::{CANDIDATE_LIMIT, SafeSnapshots};
 use crate::serializable::{MemberId, Participant, Role, Span, Tracker};
 
@@ -196,7 +192,7 @@ fn a_turn_concerns_only_its_database() {
     let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
     let joins = |database: u32, process: u32| {
         let interrupt = Interrupt::default();
-        interrupt.set_signature(Signature { database, ..Signature::default() });
+        interrupt.set_login(Login { database, ..Login::default() });
         interrupt.set_lock_timeout_ms(1);
         Participant::new(tracker.clone(), process).join(Role::Writer, &interrupt).is_ok()
     };
@@ -214,7 +210,7 @@ fn only_a_superuser_holds_up_other_roles_for_long() {
         let tracker = Arc::new(Tracker::new(Arc::new(Positions::new(Lsn(1000)))));
         let join = |role: u32, process: u32| {
             let (interrupt, participant) = (Interrupt::default(), Participant::new(tracker.clone(), process));
-            interrupt.set_signature(Signature { role, is_superuser, ..Signature::default() });
+            interrupt.set_login(Login { role, is_superuser, ..Login::default() });
             interrupt.set_lock_timeout_ms(1);
             participant.join(Role::Writer, &interrupt).ok().map(|_| participant)
         };
@@ -241,124 +237,4 @@ fn databases_beyond_the_limit_are_forgotten_unless_they_had_a_turn() {
         databases.admission(database).end(MemberId(1), 2, Some(LONG_TURN));
     }
     assert!(databases.admission(0).is_closed(now) && !databases.admission(1).is_retry(2));
-}
-
-#[test]
-fn retries_are_told_from_other_transactions() {
-    let (own, attempt, start) = (Signature::default(), Duration::from_millis(500), Instant::now());
-    let now = start + attempt * FAILURES_BEFORE_TURN;
-    let earns = |step: Duration, then: &dyn Fn(&mut Retries), signature: Signature, at: Instant| {
-        let mut retries = Retries::default();
-        for began in (0..FAILURES_BEFORE_TURN).map(|number| start + step * number) {
-            retries.fail(own, None, began, began + attempt);
-            retries.end(own, attempt / 10, true);
-        }
-        then(&mut retries);
-        retries.earned_turn(signature, at).is_some()
-    };
-    assert!(earns(attempt, &|_| (), own, now));
-    assert!(!earns(attempt / 2, &|_| (), own, now), "overlapping attempts");
-    assert!(!earns(attempt, &|_| (), Signature { catalog_version: 1, ..own }, now));
-    assert!(!earns(attempt, &|_| (), own, now + LONGEST_PAUSE));
-    assert!(!earns(attempt, &|retries| retries.end(own, attempt, false), own, now));
-    assert!(!earns(attempt, &|retries| (0..10).for_each(|_| retries.end(own, ALLOWANCE / 10, true)), own, now));
-    let crowd = |retries: &mut Retries| {
-        (1..=SERIES_LIMIT as u64).for_each(|hash| retries.fail(Signature { hash, ..own }, None, now, now + attempt));
-    };
-    assert!(!earns(attempt, &crowd, own, now));
-}
-
-#[test]
-fn quick_retries_outlive_ddl_unless_their_tables_are_new() {
-    let earns = |root: fn(u32) -> u64| {
-        let (mut retries, attempt, start) = (Retries::default(), Duration::from_millis(5), Instant::now());
-        let signature = |number: u32| Signature { catalog_version: u64::from(number), ..Signature::default() };
-        for number in 0..FAILURES_BEFORE_TURN {
-            let began = start + attempt * number;
-            retries.fail(signature(number), Some(TreeId(PageNo(root(number)))), began, began + attempt);
-        }
-        retries.earned_turn(signature(FAILURES_BEFORE_TURN), start + attempt * FAILURES_BEFORE_TURN).is_some()
-    };
-    assert!(earns(|_| 100));
-    assert!(!earns(u64::from));
-    assert!(!earns(|number| u64::from(number / 3)));
-}
-
-#[test]
-fn rounds_need_a_streak_and_get_a_share_of_the_time() {
-    // The number of failures whose immediate retry gets a turn. `crowd` other keys fail after each.
-    let turns = |failures: u32, step: Duration, crowd: u64| {
-        let (mut rounds, start, mut turns) = (Rounds::default(), Instant::now(), 0);
-        for number in 0..failures {
-            let began = start + step * number;
-            let now = began + SHORTEST_TURN;
-            rounds.fail(1, 0, began, now);
-            turns += u32::from(rounds.earned_turn(1, now).is_some());
-            assert_eq!(rounds.earned_turn(2, now), None);
-            (0..crowd).for_each(|key| rounds.fail(2, crowd * u64::from(number) + key, now, now + step / 2));
-        }
-        turns
-    };
-    assert_eq!(turns(FAILURES_BEFORE_ROUND - 1, SHORTEST_TURN, 0), 0);
-    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN + STREAK_PAUSE, 1), 1);
-    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN * 2 + STREAK_PAUSE, 0), 0);
-    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN / 2, 0), 0, "overlapping attempts");
-    assert_eq!(turns(FAILURES_BEFORE_ROUND, SHORTEST_TURN, STREAK_LIMIT as u64), 0);
-    assert_eq!(turns(FAILURES_BEFORE_ROUND + 3 * ROUND_SHARE, SHORTEST_TURN, 0), 4);
-}
-
-#[test]
-fn a_round_meets_a_retry_after_equal_long_pauses() {
-    let gets_turn = |pause: fn(u32) -> Duration| {
-        let (mut rounds, mut now) = (Rounds::default(), Instant::now());
-        (0..2 * FAILURES_BEFORE_ROUND).any(|number| {
-            rounds.fail(1, 0, now, now);
-            assert_eq!(rounds.earned_turn(1, now + STREAK_PAUSE), None, "no turns during the pause");
-            now += pause(number);
-            rounds.earned_turn(1, now).is_some()
-        })
-    };
-    assert!(gets_turn(|number| Duration::from_millis(1000 + u64::from(number % 2) * 50)));
-    assert!(gets_turn(|_| LONGEST_PAUSE));
-    assert!(!gets_turn(|_| LONGEST_PAUSE * 2));
-}
-
-#[test]
-fn a_round_meets_a_retry_after_random_pauses_and_later_if_it_has_a_chance() {
-    // The attempts until a turn, with pauses within `pauses_ms` and an equal success every `period_ms`.
-    let attempts = |seed, pauses_ms: std::ops::Range<u64>, period_ms: u64| {
-        let (mut rounds, mut random, mut now) = (Rounds::default(), Random(seed), Instant::now());
-        (1..500).find(|_| {
-            let began = now;
-            now += Duration::from_millis(40);
-            rounds.fail(1, 0, began, now);
-            let pause_ms = pauses_ms.start + random.below(pauses_ms.end - pauses_ms.start);
-            for success in 1..=pause_ms / period_ms {
-                rounds.succeed(1, 0, now + Duration::from_millis(success * period_ms));
-            }
-            now += Duration::from_millis(pause_ms);
-            rounds.earned_turn(1, now).is_some()
-        })
-    };
-    for seed in 1..=20 {
-        for period_ms in [20, 42, u64::MAX] {
-            assert!(attempts(seed, 500..1000, period_ms).is_some_and(|count| count <= 50), "{seed}, {period_ms}");
-            assert!(attempts(seed, 0..5000, period_ms).is_some_and(|count| count <= 200), "{seed}, {period_ms}");
-        }
-        assert!(attempts(seed, 600..5000, 200).is_none_or(|count| count > MISSED_CHANCES), "an ordinary busy key");
-        assert!(attempts(seed, 500..1000, 200).is_some(), "the failures have another cause: {seed}");
-    }
-}
-
-#[test]
-fn frequent_failures_do_not_take_every_round() {
-    let (mut rounds, start, tick) = (Rounds::default(), Instant::now(), Duration::from_millis(1));
-    assert!((0..10_000_u32).any(|number| {
-        let (began, now) = (start + tick * number, start + tick * (number + 1));
-        rounds.fail(1, 0, began, now);
-        if number.is_multiple_of(300) {
-            rounds.fail(2, 0, began, now);
-        }
-        rounds.earned_turn(2, now).is_some()
-    }));
 }

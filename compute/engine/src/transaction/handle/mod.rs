@@ -14,7 +14,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{
     AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, NewChange, Origin, Reservation, RowLockMode,
     SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
@@ -22,6 +21,7 @@ use alluvium_base::store::{
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::load::Loader;
 use super::locks::Locks;

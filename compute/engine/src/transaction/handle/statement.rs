@@ -237,17 +237,6 @@ impl Statements for EngineTransaction {
         }
     }
 
-    fn restart_statement(&self, id: StatementId) -> Result<StatementId> {
-        let state = &mut *self.shared.state.lock();
-        // It is taken out first, so that it keeps its registration, and an unsettled snapshot stays so.
-        let open = state.statements.close(id, StatementOutcome::Discard).ok_or_else(over)?;
-        self.undo(state, id.0, open.mark);
-        state.release(SavepointId(id.0));
-        let (id, mark) = (state.overlay.begin_statement(), state.mark());
-        state.statements.push(Open { id, mark, users: 1, ..open });
-        Ok(id)
-    }
-
     fn hold_statement(&self, id: StatementId) -> Result<()> {
         self.settle()?;
         self.shared.state.lock().statements.hold(id)

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Suspension, TableLockMode, Transaction, WaitPolicy};
 use alluvium_storage::TreeId;
+use parking_lot::Mutex;
 
 use super::EngineTransaction;
 
@@ -38,8 +38,6 @@ impl EngineTransaction {
 
     #[cold]
     fn lock_suspensions(&self) -> Result<Vec<TreeId>> {
-        // A commit cannot be run again.
-        self.shared.interrupt.suspension.forbid();
         let mut own = self.engine.suspensions.all.lock().clone();
         own.retain(|suspension| self.has_written_to(suspension.table) && self.has_written_to(suspension.index));
         for suspension in &own {

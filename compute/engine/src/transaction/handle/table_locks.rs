@@ -21,11 +21,7 @@ impl EngineTransaction {
             state.gate_pass.get_or_insert_with(|| standby.gate.enter());
             return Ok(true);
         }
-        if self.engine.writer_gate.is_closed()
-            && mode != TableLockMode::AccessShare
-            && wait == WaitPolicy::Block
-            && !self.shared.interrupt.suspension.has_request()
-        {
+        if self.engine.writer_gate.is_closed() && mode != TableLockMode::AccessShare && wait == WaitPolicy::Block {
             let written = self.shared.state.lock().locks.written_tables();
             self.engine.writer_gate.pass(table, &written)?;
         }
@@ -38,10 +34,7 @@ impl EngineTransaction {
             if state.locks.has_table(table, modes) {
                 return Ok(true);
             }
-            // A lock that was granted during a suspension is claimed in the lock table.
-            if !self.shared.interrupt.suspension.has_request()
-                && self.dependencies.accept(self.engine.locks.lock_weak(self.owner, table, modes))
-            {
+            if self.dependencies.accept(self.engine.locks.lock_weak(self.owner, table, modes)) {
                 state.locks.add_table(table, modes);
                 return Ok(true);
             }

@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::CursorMark;
 use alluvium_storage::spill::{SpillError, SpillSpace};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use self::spilled::SpilledMoves;
 use crate::dependency::Observed;

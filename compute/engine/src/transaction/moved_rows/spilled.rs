@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use alluvium_base::fiber::{self, Mutex};
 use alluvium_storage::spill::{Merge, Run, RunCursor, RunWriter, SpillError, SpillSpace};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Event, Move, Position};
 
@@ -70,7 +70,6 @@ impl SpilledMoves {
         let mut writer = RunWriter::new(space, None)?;
         let (mut old, mut new) = (Merge::of_runs([&self.run])?, Merge::of_runs([&newer.run])?);
         loop {
-            fiber::yield_if_preempted();
             let is_old = old.entry().is_some_and(|(key, _)| new.entry().is_none_or(|(other, _)| key < other));
             let source = if is_old { &mut old } else { &mut new };
             let Some((key, to)) = source.entry() else { break };

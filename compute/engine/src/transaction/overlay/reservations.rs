@@ -8,10 +8,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{Reservation, SavepointId, StatementId};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::Overlay;
 use crate::dependency::Observed;

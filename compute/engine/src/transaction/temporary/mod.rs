@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 pub(super) use self::cursor::StackCursor;
 use self::trees::{Batch, SessionTrees};

@@ -119,7 +119,8 @@ fn changes_are_undone_with_their_savepoint_or_statement() {
         transaction.rollback_to(savepoint);
         let statement = transaction.open_statement(alluvium_base::store::StatementMode::Write).unwrap();
         capture(&*transaction, &undone).unwrap();
-        let statement = transaction.restart_statement(statement).unwrap();
+        transaction.close_statement(statement, StatementOutcome::Discard);
+        let statement = transaction.open_statement(alluvium_base::store::StatementMode::Write).unwrap();
         let last: Changes = kept.iter().take(1).map(|_| (4, vec![9])).collect();
         capture(&*transaction, &last).unwrap();
         transaction.close_statement(statement, StatementOutcome::Keep);

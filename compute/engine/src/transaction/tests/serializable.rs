@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlState};
-use alluvium_base::interrupt::Signature;
 use alluvium_base::store::{
     Direction, Interrupt, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions,
     WaitPolicy,
@@ -179,61 +178,4 @@ fn a_session_that_keeps_failing_runs_alone() {
         std::thread::sleep(Duration::from_millis(100));
         world.commit(&starving).expect("the rival waits");
     });
-}
-
-#[test]
-fn a_transaction_that_keeps_failing_in_new_sessions_runs_alone() {
-    let world = World::new(256);
-    assert!(gets_through(&world, |_| (world.tree(), 1)));
-}
-
-#[test]
-fn a_transaction_that_keeps_failing_beside_ddl_runs_alone() {
-    let world = World::new(256);
-    let tree = world.tree();
-    assert!(gets_through(&world, |process| (tree, u64::from(process))));
-}
-
-/// Whether a pivot commits in one of 20 sessions. `attempt` gives the tree and the catalog's version for each.
-fn gets_through(world: &World, attempt: impl Fn(u32) -> (TreeId, u64)) -> bool {
-    (1..=20).any(|process| {
-        let (tree, catalog_version) = attempt(process);
-        let (pivot, rival) = (begin_as(&world.compute, process, false), begin_as(&world.compute, 0, false));
-        pivot.interrupt().set_signature(Signature { hash: 1, catalog_version, ..Signature::default() });
-        rival.interrupt().set_lock_timeout_ms(1);
-        derive(&pivot, tree, b"x", b"y").expect("no conflict");
-        match derive(&rival, tree, b"y", b"x") {
-            Ok(()) => world.commit(&rival).expect("the first to commit"),
-            Err(error) => assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE),
-        }
-        std::thread::sleep(Duration::from_millis(70));
-        world.commit(&pivot).is_ok()
-    })
-}
-
-#[test]
-fn a_retry_in_new_sessions_gets_through_while_equal_transactions_succeed() {
-    let world = World::new(256);
-    let tree = world.tree();
-    let signed = |process| {
-        let transaction = begin_as(&world.compute, process, false);
-        transaction.interrupt().set_signature(Signature::default());
-        transaction
-    };
-    // Each has the signature and outlasts an attempt, so its success ends the series of failures.
-    let mut equals: Vec<Sequential> = (0..200).map(|_| signed(0)).collect();
-    equals.iter().for_each(|equal| _ = equal.get(tree, b"other").expect("get"));
-    let gets_through = (1..=200).any(|process| {
-        let (pivot, rival) = (signed(process), signed(0));
-        rival.interrupt().set_lock_timeout_ms(1);
-        derive(&pivot, tree, b"x", b"y").expect("no conflict");
-        match derive(&rival, tree, b"y", b"x") {
-            Ok(()) => world.commit(&rival).expect("the first to commit"),
-            Err(error) => assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE),
-        }
-        let outcome = world.commit(&pivot);
-        world.commit(&equals.pop().expect("one for each attempt")).expect("no conflict");
-        outcome.is_ok()
-    });
-    assert!(gets_through);
 }

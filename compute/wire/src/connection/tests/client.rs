@@ -1,8 +1,8 @@
-//! Connections to a real compute, which run only while a test polls them. One that blocks its thread therefore stops all.
+//! Connections to a real compute.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::time::Duration;
 
 use alluvium_base::interrupt::{Interrupt, Wait};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
@@ -14,9 +14,8 @@ use tokio::io::{AsyncWriteExt, DuplexStream};
 
 use super::{next_message, query};
 use crate::connection::{Connection, End};
-use crate::placement::Placement;
 
-/// The outcome of a statement whose task is suspended in a lock wait.
+/// The outcome of a statement that waits for a lock.
 pub const WAITING: &str = "waiting";
 
 /// A server with a table `t (id, n)` of the rows (1, 0) and (2, 0), and a client of it.
@@ -44,17 +43,25 @@ pub struct Client {
 }
 
 impl Client {
+    /// A client whose connection is a task of the runtime.
     pub async fn connect(server: &Arc<Server>) -> Self {
+        let mut client = Self::connect_unspawned(server).await;
+        let task = tokio::spawn(client.connection);
+        client.connection = Box::pin(async { task.await.expect("the connection does not panic") });
+        client
+    }
+
+    /// A client whose connection runs on the test's thread, while the test awaits an answer.
+    pub async fn connect_unspawned(server: &Arc<Server>) -> Self {
         let request =
             ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
         let session = server.connect(request).expect("postgres may connect");
         let interrupt = session.context().interrupt.clone();
         let (pipe, served) = tokio::io::duplex(1 << 16);
-        let placement = Arc::new(Placement::new(crate::default_statement_threads()));
-        let connection = Box::pin(Connection::new(served, BytesMut::new(), Vec::new(), session, None, placement).run());
+        let connection = Box::pin(Connection::new(served, BytesMut::new(), Vec::new(), session, None).run());
         let mut client = Self { connection, pipe, interrupt };
         client.answer().await;
-        // A wait that takes the thread then fails its test instead of hanging it.
+        // An unexpected wait then fails its test instead of hanging it.
         client.check("SET lock_timeout = '60s'", "SET").await;
         client
     }
@@ -113,9 +120,11 @@ impl Client {
     /// The [`Client::answer`], or [`WAITING`].
     pub async fn outcome(&mut self) -> String {
         let interrupt = self.interrupt.clone();
-        let waits = std::future::poll_fn(|_| {
-            if matches!(interrupt.wait(), Some(Wait::Lock)) { Poll::Ready(()) } else { Poll::Pending }
-        });
+        let waits = async {
+            while interrupt.wait() != Some(Wait::Lock) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
         tokio::select! {
             biased;
             answer = self.answer() => answer,

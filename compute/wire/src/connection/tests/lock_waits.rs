@@ -1,10 +1,10 @@
-//! Lock waits that suspend their task. All connections of a test share one.
+//! Lock waits. The runtimes have one worker, so a statement that kept it would stop the other connections of its test.
 
 use alluvium_base::store::InterruptReason;
 
 use super::client::{Client, WAITING, start};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn waiters_for_a_row_are_served_in_order() {
     let (server, mut holder, _temporary) = start().await;
     holder.check("BEGIN; UPDATE t SET n = 0 WHERE id = 1", "UPDATE 1").await;
@@ -22,8 +22,8 @@ async fn waiters_for_a_row_are_served_in_order() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_second_attempt_has_the_same_snapshot_and_repeats_nothing() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_statement_that_has_waited_keeps_its_snapshot_and_repeats_nothing() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("CREATE SEQUENCE s", "CREATE SEQUENCE").await;
@@ -54,8 +54,8 @@ async fn a_second_attempt_has_the_same_snapshot_and_repeats_nothing() {
     waiter.check("SELECT nextval('s')", "3 SELECT 1").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn cancels_timeouts_disconnects_and_deadlocks_end_a_wait() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn cancels_timeouts_and_deadlocks_end_a_wait() {
     let (server, mut holder, _temporary) = start().await;
     let (first, second) = ("UPDATE t SET n = 1 WHERE id = 1", "UPDATE t SET n = 1 WHERE id = 2");
     holder.check(&format!("BEGIN; {first}"), "UPDATE 1").await;
@@ -65,7 +65,6 @@ async fn cancels_timeouts_disconnects_and_deadlocks_end_a_wait() {
         waiter.check(first, WAITING).await;
         assert_eq!(waiter.answer().await, expected);
     }
-    Client::connect(&server).await.check(first, WAITING).await;
     let mut waiter = Client::connect(&server).await;
     waiter.check(first, WAITING).await;
     waiter.interrupt.raise(InterruptReason::UserCancel);
@@ -73,38 +72,51 @@ async fn cancels_timeouts_disconnects_and_deadlocks_end_a_wait() {
     assert!(server.store.locks(None).iter().all(|lock| lock.granted));
 
     waiter.check(&format!("BEGIN; SET deadlock_timeout = '500ms'; {second}"), "UPDATE 1").await;
+    holder.check("SET deadlock_timeout = '1h'", "SET").await;
     holder.check(second, WAITING).await;
-    waiter.check(first, WAITING).await;
+    waiter.send_only(first).await;
     assert_eq!(waiter.answer().await, "40P01");
     assert_eq!(holder.answer().await, "UPDATE 1");
 }
 
-/// A wait in place shows as a lock timeout.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_statement_waits_in_place_after_a_side_effect_or_much_work() {
+/// A second run would find that the first row has come to qualify, return that one, and keep the third locked too.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_statement_that_has_waited_holds_only_the_rows_that_it_returns() {
+    let (server, mut holder, _temporary) = start().await;
+    let mut waiter = Client::connect(&server).await;
+    let mut observer = Client::connect(&server).await;
+    holder
+        .check("INSERT INTO t VALUES (3, 0), (4, 0); CREATE SEQUENCE due START 3 MINVALUE 1", "CREATE SEQUENCE")
+        .await;
+    holder.check("BEGIN; SELECT id FROM t WHERE id = 4 FOR UPDATE", "4 SELECT 1").await;
+    let take = "BEGIN; SELECT id FROM t WHERE id >= (SELECT last_value FROM due) ORDER BY id LIMIT 2 FOR UPDATE";
+    waiter.check(take, WAITING).await;
+    holder.check("SELECT setval('due', 1); COMMIT", "1 COMMIT").await;
+    assert_eq!(waiter.answer().await, "3 4 SELECT 2");
+    observer.check("SELECT id FROM t ORDER BY id FOR UPDATE SKIP LOCKED", "1 2 SELECT 2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn routines_and_nested_statements_wait_like_any_other() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 9; END'", "CREATE FUNCTION").await;
-    holder.check("SELECT pg_advisory_lock(n) FROM generate_series(1, 9) n", "SELECT 9").await;
-    waiter.check("SET lock_timeout = '200ms'", "SET").await;
-    for statement in [
-        "SELECT pg_advisory_xact_lock(f())",
-        "SELECT pg_advisory_xact_lock(9 + floor(random())::int)",
-        "SELECT pg_advisory_xact_lock(set_config('app.key', '9', true)::int)",
-        "SELECT pg_advisory_lock(n) FROM generate_series(10, 9, -1) n",
-        "SELECT pg_advisory_xact_lock(n) FROM generate_series(1100, 9, -1) n",
-        "SELECT pg_advisory_xact_lock(n) FROM generate_series(9, 1008) n, generate_series(1, 1000) m",
+    holder.check("CREATE TABLE u (id int)", "CREATE TABLE").await;
+    for (statement, expected) in [
+        ("SELECT pg_advisory_xact_lock(f())", "SELECT 1"),
+        ("SELECT pg_advisory_xact_lock(n) FROM generate_series(1100, 9, -1) n", "SELECT 1092"),
+        ("TRUNCATE u, t", "TRUNCATE TABLE"),
+        ("COPY (DELETE FROM t RETURNING n) TO STDOUT", "COPY 0"),
+        ("DO 'BEGIN TRUNCATE t; END'", "DO"),
     ] {
-        waiter.check(statement, "55P03").await;
-    }
-    waiter.check("SELECT pg_advisory_xact_lock(n) FROM generate_series(1, 9) n", WAITING).await;
-    for key in 1..=8 {
-        holder.check(&format!("SELECT pg_advisory_unlock({key})"), "t SELECT 1").await;
-        assert_eq!(waiter.outcome().await, if key < 8 { WAITING } else { "55P03" });
+        holder.check("BEGIN; SELECT pg_advisory_xact_lock(9); LOCK t", "LOCK TABLE").await;
+        waiter.check(statement, WAITING).await;
+        holder.check("COMMIT", "COMMIT").await;
+        assert_eq!(waiter.answer().await, expected, "{statement}");
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn execute_keeps_its_arguments_and_its_snapshot() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
@@ -122,8 +134,8 @@ async fn execute_keeps_its_arguments_and_its_snapshot() {
     waiter.check("SELECT generic_plans + custom_plans FROM pg_prepared_statements", "2 SELECT 1").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn ddl_and_copy_are_suspended_at_their_first_lock() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ddl_and_copy_see_the_commit_that_they_have_waited_for() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("BEGIN; LOCK t", "LOCK TABLE").await;
@@ -146,20 +158,7 @@ async fn ddl_and_copy_are_suspended_at_their_first_lock() {
     }
 }
 
-/// A wait in place shows as a lock timeout.
-#[tokio::test(flavor = "multi_thread")]
-async fn later_locks_and_nested_statements_wait_in_place() {
-    let (server, mut holder, _temporary) = start().await;
-    let mut waiter = Client::connect(&server).await;
-    holder.check("CREATE TABLE u (id int)", "CREATE TABLE").await;
-    holder.check("BEGIN; DELETE FROM t", "DELETE 2").await;
-    waiter.check("SET lock_timeout = '200ms'", "SET").await;
-    for statement in ["TRUNCATE u, t", "COPY (DELETE FROM t RETURNING n) TO STDOUT", "DO 'BEGIN TRUNCATE t; END'"] {
-        waiter.check(statement, "55P03").await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
     let (server, mut client, _temporary) = start().await;
     let definitions = "

@@ -24,7 +24,6 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::Connection;
-use crate::placement::Placement;
 
 /// Serves a new session. The clock panics once, when the setting `app.fault` has been made.
 async fn connect() -> (DuplexStream, Arc<SessionContext>, tempfile::TempDir) {
@@ -45,9 +44,7 @@ async fn connect() -> (DuplexStream, Arc<SessionContext>, tempfile::TempDir) {
     context.get_or_init(|| Arc::downgrade(session.context()));
     let context = Arc::clone(session.context());
     let (mut client, served) = tokio::io::duplex(1 << 16);
-    tokio::spawn(
-        Connection::new(served, BytesMut::new(), Vec::new(), session, None, Arc::new(Placement::new(8))).run(),
-    );
+    tokio::spawn(Connection::new(served, BytesMut::new(), Vec::new(), session, None).run());
     assert_eq!(next_message(&mut client).await.map(|(kind, _)| kind), Some('Z'));
     (client, context, temporary)
 }

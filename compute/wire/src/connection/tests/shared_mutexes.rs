@@ -111,7 +111,7 @@ async fn a_point_select_locks_no_mutex_that_all_connections_share() {
     owner.check("CREATE ROLE reader; GRANT SELECT ON t TO reader", "GRANT").await;
     let mut clients = Vec::new();
     for _ in 0..4 {
-        let mut client = Client::connect(&server).await;
+        let mut client = Client::connect_unspawned(&server).await;
         client.check("SET ROLE reader", "SET").await;
         client.prepare(select).await;
         clients.push(client);
@@ -121,8 +121,8 @@ async fn a_point_select_locks_no_mutex_that_all_connections_share() {
     assert_eq!(shared(|client| finish(client.execute("1"))), 0, "prepared");
     assert_eq!(shared(|client| finish(client.run("SELECT n FROM t WHERE id = 1"))), 0, "simple");
 
-    static CONTROLS: (alluvium_base::fiber::Mutex<()>, std::sync::Mutex<()>) =
-        (alluvium_base::fiber::Mutex::new(()), std::sync::Mutex::new(()));
+    static CONTROLS: (parking_lot::Mutex<()>, std::sync::Mutex<()>) =
+        (parking_lot::Mutex::new(()), std::sync::Mutex::new(()));
     let with_controls = shared(|client| {
         let _held = (CONTROLS.0.lock(), CONTROLS.1.lock());
         finish(client.execute("1"))

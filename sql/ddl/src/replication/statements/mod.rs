@@ -207,7 +207,6 @@ impl DdlTransaction<'_> {
     /// Whether DDL is published. No publication can begin to publish it until this transaction ends.
     fn publishes_ddl(&mut self) -> Result<bool> {
         let (transaction, key) = (self.context.transaction, new_tables_lock(self.context.database));
-        transaction.interrupt().suspension.forbid();
         transaction.lock_table(key, TableLockMode::RowExclusive, WaitPolicy::Block)?;
         self.refresh()?;
         Ok(self.catalog.publishes_ddl()

@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Mutex, MutexGuard};
 use alluvium_base::store::{ChangeFeed, FeedCursor, Interrupt};
 use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Databases, HeldSlot, SlotConfig, SlotStore, SlotTable, Slots, Timeline};
 use crate::OutputPlugin;

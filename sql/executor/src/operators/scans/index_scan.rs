@@ -288,7 +288,7 @@ impl Searched {
         cx: &Context,
     ) -> Result<Option<Vec<u8>>> {
         cx.poll()?;
-        cx.spend()?;
+        cx.count_searched_row();
         if let Some(index) = &self.index {
             let mut cursor =
                 self.in_searched(cx, || IndexCursor::open(cx.statement(), index, range, self.direction()))?;
@@ -380,7 +380,7 @@ impl Searched {
             Reading::Rows(cursor, window) => {
                 while tally.in_table(path, || cursor.advance())? {
                     cx.poll()?;
-                    cx.spend()?;
+                    cx.count_searched_row();
                     if reads_rows {
                         output.pass(&**cursor, window, cx)?;
                     }
@@ -405,7 +405,7 @@ impl Searched {
                             Some((key, value)) => (key, Some(value)),
                         },
                     };
-                    cx.spend()?;
+                    cx.count_searched_row();
                     let value = match value {
                         Some(value) => value,
                         None => {
@@ -486,7 +486,10 @@ fn next_entry<'a>(
         work_mem_bytes: cx.exec().work_mem_bytes,
         spill_space: cx.spill_space(),
         eval: cx.eval(),
-        on_entry: &|| cx.spend(),
+        on_entry: &|| {
+            cx.count_searched_row();
+            cx.poll()
+        },
     };
     cx.tally.in_index(index_path(access.table(), Some(index.index())), || cursor.next(index, &context))
 }

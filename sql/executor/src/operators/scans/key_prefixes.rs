@@ -175,7 +175,7 @@ fn listed(searched: &Searched, at: usize, row: &[Datum], cx: &Context) -> Result
     let (leading, mut keys) = (&searched.range.leading[at..], Vec::new());
     let mut add = |put: &dyn Fn(&mut Vec<u8>) -> Result<bool>| -> Result<()> {
         cx.poll()?;
-        cx.spend()?;
+        cx.count_searched_row();
         let mut key = Vec::new();
         if put(&mut key)? {
             keys.push(key);

@@ -89,7 +89,7 @@ impl Operator for KeyScan {
                         continue;
                     }
                     cx.poll()?;
-                    cx.spend()?;
+                    cx.count_searched_row();
                     output.pass(&**cursor, &mut self.window, cx)?;
                     if output.put(cursor.key(), cursor.value(), need, cx, out)? {
                         return Ok(true);

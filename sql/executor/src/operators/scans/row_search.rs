@@ -100,7 +100,13 @@ fn search(
     cx: &Context,
 ) -> Result<Option<RowKeys>> {
     let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
-    let reader = IndexReader { on_entry: &|| cx.spend(), ..reader };
+    let reader = IndexReader {
+        on_entry: &|| {
+            cx.count_searched_row();
+            cx.poll()
+        },
+        ..reader
+    };
     let mut meter = begin_scan(index_path(output.access.table(), Some(index.index())), cx);
     let keys = meter.in_index(|| index.method().search(reader, conditions))?;
     Ok(keys.map(|keys| keys.metered(meter)))

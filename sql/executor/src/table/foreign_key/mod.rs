@@ -13,7 +13,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::access_method::KeyColumn;
@@ -26,6 +25,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row, text};
 use bytes::Bytes;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 pub use period::PeriodReference;
 
 use super::access::{TableAccess, UniqueKey};

@@ -18,7 +18,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::{Oid, Table};
@@ -26,6 +25,7 @@ use alluvium_ddl::{Gathered, gather_statistics, store_statistics};
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use self::schedule::{Need, OwnerBudget, SECOND_US, ServerBudget, Survey, TableState, are_equivalent};
 pub use self::settings::AutoAnalyzeSettings;

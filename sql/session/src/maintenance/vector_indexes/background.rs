@@ -12,13 +12,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::{Index, IndexMethod, Oid};
 use alluvium_storage::TreeId;
 use alluvium_vector::{STEP_ROWS, Step};
 use hashbrown::{HashMap, HashSet};
+use parking_lot::Mutex;
 
 use super::step_session::{STEP_TIMEOUT_US, StepSession};
 use crate::Server;

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
 use alluvium_ddl::{DdlContext, count_pending, run_vector_step};
 use alluvium_vector::Step;
+use parking_lot::Mutex;
 
 use crate::monitoring::activity::{LAST_CLIENT_PROCESS, SessionActivity};
 use crate::{Server, Session};

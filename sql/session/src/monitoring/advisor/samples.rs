@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use alluvium_base::fiber::Mutex;
 use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::monitoring::statement_statistics::Call;
 use crate::{Prepared, Session};

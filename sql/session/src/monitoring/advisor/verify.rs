@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_base::usage::CpuMeter;
@@ -19,6 +18,7 @@ use alluvium_settings::Scope;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
 
 use super::choice::{Advice, saving};
 use super::queries::{Analysis, parse_sample, parse_values};
@@ -256,7 +256,7 @@ impl Advisor {
         let run = || -> Result<Measurement> {
             let cpu_before_us = cpu_us();
             let (began_us, reads_before, mut row) = (clock(), store.page_reads(), Row::new());
-            let mut source = runner.start(&plan, values.clone(), context.eval_context(), u32::MAX)?;
+            let mut source = runner.start(&plan, values.clone(), context.eval_context())?;
             while source.next(&mut row)? {}
             let reads = store.page_reads() - reads_before;
             let own_us = (clock() - began_us - reads.wait_us.cast_signed()).max(0);

@@ -11,7 +11,6 @@ mod tests;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::{Mutex, MutexGuard};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
 use alluvium_catalog::temporary::is_temporary_oid;
@@ -20,6 +19,7 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 use hashbrown::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::relations::RelationTotals;
 use crate::{Server, SessionContext, TransactionCounts};

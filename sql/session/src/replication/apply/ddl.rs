@@ -111,7 +111,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
                 let _apply = runner.context.enter(FrameKind::Apply);
                 let (prepared, values) = (runner.prepare_private(text, &[])?, Row::new());
                 let plan = runner.locked_plan(&prepared, &values)?;
-                runner.start(&plan, values.into(), runner.context.eval_context(), u32::MAX).map(drop)
+                runner.start(&plan, values.into(), runner.context.eval_context()).map(drop)
             });
         }
         // Where PostgreSQL's event trigger cannot tell the statement, it sends the reason as a comment.

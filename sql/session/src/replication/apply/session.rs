@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::store::{Origin, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Oid, Subscription};
@@ -15,6 +14,7 @@ use alluvium_planner::plan::Node;
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::bulk::{lock_out_readers, renew_trees_if_empty};
 use super::target::{Target, concurrent_rename, lock_table};

@@ -139,7 +139,7 @@ impl TableWriter {
         if let Some((epoch, plan)) = &known.locked
             && *epoch == self.epoch
         {
-            return runner.start(plan, values.into(), eval, u32::MAX);
+            return runner.start(plan, values.into(), eval);
         }
         let plan = runner.locked_plan(&known.prepared, &values)?;
         // The lock of a table does not keep its schema from being renamed.
@@ -148,7 +148,7 @@ impl TableWriter {
         }
         // The values decide which partitions are locked.
         known.locked = (!self.target.table.is_partitioned()).then(|| (self.epoch, plan.clone()));
-        runner.start(&plan, values.into(), eval, u32::MAX)
+        runner.start(&plan, values.into(), eval)
     }
 }
 

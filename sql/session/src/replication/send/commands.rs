@@ -54,7 +54,6 @@ impl Session {
         self.context.end_slot_export();
         let Some(command) = Command::parse(text)? else { return Ok(None) };
         self.check_not_failed()?;
-        self.context.interrupt.suspension.forbid();
         self.context.require_replication_role(self.context.login_role.oid, "use replication slots")?;
         Ok(Some(match command {
             Command::IdentifySystem => self.identify_system()?,

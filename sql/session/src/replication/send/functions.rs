@@ -61,7 +61,6 @@ fn plugin_options(words: &[Datum]) -> Result<Vec<PluginOption>> {
 
 impl SessionContext {
     pub(crate) fn call_replication(&self, function: F, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows> {
-        self.interrupt.suspension.forbid();
         if !matches!(function, F::ControlSystem | F::ControlCheckpoint) {
             self.require_replication_role(self.role(), "use replication slots")?;
         }

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::store::Transaction;
 use alluvium_catalog::Oid;
 use alluvium_decoding::slots::HeldSlot;
@@ -98,7 +98,7 @@ impl SessionContext {
                 Err(error) if error.state() == SqlState::OBJECT_IN_USE => self.interrupt.check()?,
                 outcome => return outcome,
             }
-            fiber::sleep(RETRY_INTERVAL);
+            blocking::sleep(RETRY_INTERVAL);
         }
         attempt()
     }

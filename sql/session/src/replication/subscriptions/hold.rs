@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber;
 use alluvium_base::store::StatementMode;
 use alluvium_catalog::{Oid, Subscription};
 use alluvium_storage::Lsn;
@@ -86,7 +86,7 @@ impl SessionContext {
             {
                 return Err(wrong_state(name, "has failed").with_detail(last.error.message()));
             }
-            fiber::sleep(POLL_INTERVAL);
+            blocking::sleep(POLL_INTERVAL);
         }
     }
 

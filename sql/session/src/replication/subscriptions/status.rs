@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::StatementMode;
 use alluvium_catalog::{Oid, POSTGRES_DATABASE_OID, Subscription};
 use alluvium_executor::copy::CopyProgress;
 use alluvium_types::functions::system::subscription_status::{
     SubscribedTable, SubscriptionError, SubscriptionState, SubscriptionStatus, TableState, WorkerStatistics,
 };
+use parking_lot::Mutex;
 
 use super::hold::Hold;
 use super::progress::Copied;

@@ -66,7 +66,6 @@ impl Runner {
         let names = Variables::of_arguments("", &vec![None; values.len()]);
         let given = VariableValues { variables: &names, types: &prepared.parameters, values, source };
         let statement = Ddl::CreateTableAs(create);
-        self.context.interrupt.suspension.forbid();
         self.execute_ddl(&statement, "", Some(given))
     }
 
@@ -112,7 +111,7 @@ impl Runner {
         }
         let (eval, plan) = (self.context.eval_context(), self.locked_plan(&prepared, &[])?);
         let mut row = Row::new();
-        self.start(&plan, Arc::from([]), eval.clone(), u32::MAX)?.next(&mut row)?;
+        self.start(&plan, Arc::from([]), eval.clone())?.next(&mut row)?;
         let columns = &plan.planned.plan.columns;
         let coerce = |(position, to): (usize, &DataType)| {
             let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::store::Transaction;
 use alluvium_base::supervision::unsupervised;
 use alluvium_catalog::Catalog;
@@ -20,6 +19,7 @@ use alluvium_storage::TreeId;
 use alluvium_syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
+use parking_lot::Mutex;
 
 pub(crate) use self::validated::ValidatedPlans;
 use self::variants::Variants;
@@ -318,7 +318,7 @@ impl Prepared {
     pub(crate) fn takes_values(&self) -> bool {
         *self.takes_values.get_or_init(|| {
             let parsed = self.parsed.as_ref();
-            // The stack guard of a deep walk polls, and a fiber must not be suspended in a shared initialiser.
+            // The stack guard of a deep walk polls, and one session's cancel must not decide a shared result.
             parsed.is_some_and(|parsed| unsupervised(|| takes_values(&parsed.ast, self.parameters.len())))
         })
     }
@@ -337,7 +337,7 @@ impl Prepared {
         plan.reads_ranges && self.long_executions.load(Ordering::Relaxed) == 0
     }
 
-    /// Notes that an execution has read more rows than point work may.
+    /// Notes that an execution has run longer than point work may.
     pub(crate) fn note_long_execution(&self) {
         self.long_executions.store(EXECUTIONS_AFTER_LONG, Ordering::Relaxed);
     }

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_planner::binder::Bound;
 use alluvium_planner::{PlanContext, PlannedStatement, ValueClass, ValueClassifier, plan_for_class, plan_for_values};
 use alluvium_settings::PlanCacheMode;
@@ -156,8 +156,6 @@ impl Runner {
         let (choice, plan) = match variants.look_up(values, &self.context) {
             Lookup::Known(Choice::Generic) => (Choice::Generic, generic.clone()),
             Lookup::Known(Choice::Class(plan)) => (Choice::Class(plan.clone()), plan),
-            // A socket thread does not plan: the statement starts again elsewhere.
-            _ if self.context.is_quick.load(Ordering::Relaxed) => return Err(SqlError::beyond_allowance()),
             Lookup::New(class) if variants.last().is_some() => planning.add_class(class)?,
             // The first execution may be the only one.
             Lookup::New(_) | Lookup::Known(Choice::Custom) => (Choice::Custom, planning.custom_plan()?),
@@ -189,6 +187,8 @@ struct Planning<'a> {
 
 impl Planning<'_> {
     fn custom_plan(&self) -> Result<Arc<CachedPlan>> {
+        // The statement may have been taken for point work, because the plan of its last values was.
+        self.runner.context.interrupt.announce_long_work();
         self.plan(|context| plan_for_values(&self.variants.bound, self.values, context))
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use alluvium_base::fiber::Mutex;
+use parking_lot::Mutex;
 
 use crate::datetime::{DateFormat, IntervalStyle};
 use crate::functions::DateOrder;

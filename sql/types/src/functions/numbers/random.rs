@@ -32,7 +32,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 /// The generator of a session: xoroshiro128**, seeded by SplitMix64. It is unused until it has a seed.
 #[derive(Debug, Default)]
-pub struct Generator(std::sync::OnceLock<alluvium_base::fiber::Mutex<[u64; 2]>>);
+pub struct Generator(std::sync::OnceLock<parking_lot::Mutex<[u64; 2]>>);
 
 impl Generator {
     fn seed(&self, mut seed: u64) {

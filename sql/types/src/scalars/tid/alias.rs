@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use bytes::Bytes;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::{NARROW_BYTES, OFFSET_BITS};
 

@@ -21,7 +21,6 @@ use tokio::io::{AsyncWriteExt, DuplexStream};
 use super::client::message;
 use super::{next_message, query};
 use crate::connection::Connection;
-use crate::placement::Placement;
 
 /// The time after which a test counts as hanging.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -68,8 +67,7 @@ impl Database {
         let interrupt = session.context().interrupt.clone();
         // The pipe takes every answer whole, so a session never waits for its client.
         let (pipe, served) = tokio::io::duplex(1 << 22);
-        let placement = Arc::new(Placement::new(crate::default_statement_threads()));
-        tokio::spawn(Connection::new(served, BytesMut::new(), Vec::new(), session, None, placement).run());
+        tokio::spawn(Connection::new(served, BytesMut::new(), Vec::new(), session, None).run());
         let mut client = Client { pipe, interrupt };
         client.answer().await;
         client

@@ -8,8 +8,8 @@ mod run;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
 use crate::functions::strings::pattern::{Options, Pattern};

@@ -19,11 +19,11 @@ mod tree;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::fiber::Mutex;
 use alluvium_base::supervision::poll;
 use automaton::Automaton;
 use hashbrown::{Equivalent, HashMap};
 pub use options::{ASCII_MARK, Options};
+use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
 use simulation::Simulation;
 use smallvec::{SmallVec, smallvec};

@@ -9,8 +9,8 @@
 use std::sync::OnceLock;
 
 use alluvium_base::error::Result;
-use alluvium_base::fiber::Mutex;
 use alluvium_base::supervision::poll;
+use parking_lot::Mutex;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
 use regex_automata::util::primitives::NonMaxUsize;

@@ -1,20 +1,21 @@
-//! Statements that share threads: lock waits cause none, and nothing that a statement does stops the others of its thread.
+//! The threads of statements: nothing that one statement does holds up another, and idle connections keep no thread.
 
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use futures::future::join_all;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, Statement};
 
-use crate::harness::{Program, state};
+use crate::harness::{Program, state, wait_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
 type Running = JoinHandle<Result<(), tokio_postgres::Error>>;
 
-fn start(threads: &str) -> (Program, tempfile::TempDir) {
+fn start() -> (Program, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    (Program::start_with(directory.path(), &["--statement-threads", threads]), directory)
+    (Program::start(directory.path()), directory)
 }
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
@@ -48,14 +49,10 @@ async fn until_sessions(observer: &Client, condition: &str, count: usize) {
     within(condition, wait).await;
 }
 
-fn threads(program: &Program) -> usize {
-    std::fs::read_dir(format!("/proc/{}/task", program.id())).expect("the server runs").count()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lock_waits_after_side_effects_take_no_thread() {
+async fn each_waiter_keeps_a_thread_until_its_connection_is_idle() {
     const EACH: usize = 40;
-    let (program, _directory) = start("4");
+    let (program, _directory) = start();
     let (holder, observer) = (program.connect().await, program.connect().await);
     let definitions = "
         CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0);
@@ -97,17 +94,12 @@ async fn lock_waits_after_side_effects_take_no_thread() {
         points.push((client, upsert));
     }
     run(&holder, "BEGIN; LOCK locked; SELECT FROM hot, child, plain FOR UPDATE").await;
-    let before = threads(&program);
     let mut running: Vec<Running> = waiting.into_iter().map(|(client, text)| spawn(client, text)).collect();
     for (client, upsert) in points {
         running.push(tokio::spawn(async move { client.execute(&upsert, &[&1]).await.map(drop) }));
     }
     until_sessions(&observer, "wait_event_type = 'Lock'", running.len()).await;
-    let (during, cores) = (threads(&program), std::thread::available_parallelism().map_or(1, usize::from));
-    assert!(during < before + 20 + cores, "{before} threads became {during} for {} waits", running.len());
-    let fibers = program.metric("alluvium_fibers");
-    assert!(fibers > (running.len() - EACH) as f64, "{fibers} fibers: some kind of statement waits without one");
-    let large = "alluvium_fibers{priority=\"low\"}";
+    let large = "alluvium_connection_threads{priority=\"low\"}";
     assert!(program.admin_get("/metrics").contains(&format!("{large} {EACH}\n")));
 
     run(&holder, "COMMIT").await;
@@ -123,14 +115,16 @@ async fn lock_waits_after_side_effects_take_no_thread() {
     for (query, expected) in effects {
         assert_eq!(number(&observer, query).await, expected as i64, "{query}");
     }
+    // The holder and the observer are still connected.
+    wait_for("the return of all threads", || program.metric("alluvium_connection_threads") == 0.0);
     assert_eq!(program.check(), "");
     program.stop();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn point_queries_that_wait_for_a_safe_snapshot_take_no_thread() {
+async fn point_queries_that_wait_for_a_safe_snapshot_hold_no_worker() {
     const SESSIONS: usize = 60;
-    let (program, _directory) = start("4");
+    let (program, _directory) = start();
     let (writer, observer) = (program.connect().await, program.connect().await);
     run(&writer, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)").await;
     let (query, mut readers) = ("SELECT n FROM t WHERE id = 1", Vec::new());
@@ -144,7 +138,6 @@ async fn point_queries_that_wait_for_a_safe_snapshot_take_no_thread() {
     }
     run(&writer, "BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE t").await;
     run(&observer, "BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE t SET n = 1; COMMIT").await;
-    let before = threads(&program);
     let read = |(number, (reader, prepared)): (usize, (Client, Statement))| match number % 3 {
         0 => spawn(reader, query.to_owned()),
         1 => tokio::spawn(async move { reader.execute(&prepared, &[]).await.map(drop) }),
@@ -152,16 +145,14 @@ async fn point_queries_that_wait_for_a_safe_snapshot_take_no_thread() {
     };
     let running: Vec<Running> = readers.into_iter().enumerate().map(read).collect();
     until_sessions(&observer, "wait_event_type = 'Lock'", SESSIONS).await;
-    let (fibers, during) = (program.metric("alluvium_fibers"), threads(&program));
-    assert!(fibers > (SESSIONS * 2 / 3) as f64, "{fibers} fibers, and {before} threads became {during}");
     run(&writer, "COMMIT").await;
     assert!(join_all(running.into_iter().map(outcome)).await.iter().all(Result::is_ok));
     program.stop();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waits_end_beside_endless_statements_of_the_same_thread() {
-    let (program, _directory) = start("1");
+async fn waits_end_beside_endless_statements() {
+    let (program, _directory) = start();
     let (holder, observer) = (program.connect().await, program.connect().await);
     let definitions = "
         CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
@@ -199,7 +190,6 @@ async fn waits_end_beside_endless_statements_of_the_same_thread() {
     run(&holder, "ROLLBACK").await;
     outcome(waiter).await.expect("it gets its lock");
     assert_eq!(number(&observer, "SELECT sum(n) FROM t").await, 2);
-    assert!(program.metric("alluvium_fiber_preemptions_total") > 0.0);
 
     let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE '%-- endless'";
     run(&observer, cancel).await;
@@ -216,9 +206,25 @@ async fn waits_end_beside_endless_statements_of_the_same_thread() {
     assert!(outcome(waiter).await.is_err());
 }
 
+/// The large answer fills the socket, so the connection's own thread waits for room, becomes a task meanwhile, and continues.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_that_fails_on_the_fiber_of_its_statement_is_reported() {
-    let (program, _directory) = start("1");
+async fn a_client_that_stops_reading_keeps_no_thread_and_misses_no_row() {
+    const ROWS: i32 = 40_000;
+    let (program, _directory) = start();
+    let (reader, observer) = (program.connect().await, program.connect().await);
+    let query = format!("SELECT n, repeat('x', 1000) FROM generate_series(1, {ROWS}) n");
+    let rows = reader.query_raw(&query, [] as [i32; 0]).await.expect("it begins");
+    until_sessions(&observer, "wait_event = 'ClientWrite'", 1).await;
+    wait_for("the return of its thread", || program.metric("alluvium_connection_threads") == 0.0);
+    let numbers: Vec<i32> =
+        within("the rows", rows.map_ok(|row| row.get::<_, i32>(0)).try_collect()).await.expect("all rows");
+    assert!(numbers.into_iter().eq(1..=ROWS));
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_that_fails_after_a_wait_is_reported() {
+    let (program, _directory) = start();
     let (rival, observer) = (program.connect().await, program.connect().await);
     let definitions = "
         CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);
@@ -246,10 +252,10 @@ async fn a_commit_that_fails_on_the_fiber_of_its_statement_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn routines_beside_ddl_on_one_thread_lose_nothing() {
+async fn routines_beside_ddl_lose_nothing() {
     const CLIENTS: i64 = 12;
     const ROUNDS: i64 = 20;
-    let (program, _directory) = start("1");
+    let (program, _directory) = start();
     let owner = program.connect().await;
     let definitions = "
         CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account SELECT generate_series(0, 3), 0;
@@ -279,7 +285,7 @@ async fn routines_beside_ddl_on_one_thread_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_may_be_a_client_of_its_own_server() {
-    let (program, _directory) = start("1");
+    let (program, _directory) = start();
     let client = program.connect().await;
     run(&client, "CREATE DATABASE copy").await;
     run(&client, "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t").await;
