@@ -16,9 +16,6 @@ mod spatial_scans;
 mod system_searches;
 mod vector_indexes;
 
-#[path = "../../../tests/harness/scripts.rs"]
-mod scripts;
-
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -125,7 +122,7 @@ fn check(script: &Path) -> String {
 #[test]
 fn scripts_answer_as_postgres_answers() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sessions");
-    let scripts = scripts::find(&directory, "slt");
+    let scripts = crate::scripts::find(&directory, "slt");
     let failures: String = scripts.iter().map(|script| check(script)).collect();
     assert!(failures.is_empty(), "\n{failures}");
 }

@@ -4,9 +4,6 @@
 //! written as `psql -At` writes them with `NULL` for NULL; other statements answer with their command tag,
 //! errors with `ERROR: <SQLSTATE>: <message>` and their detail. Lines that begin with `#` are comments.
 
-#[path = "../../../tests/harness/scripts.rs"]
-mod scripts;
-
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -217,7 +214,7 @@ fn check(script: &Path, work_mem_bytes: usize) -> String {
 #[test]
 fn scripts_answer_as_postgres_answers() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
-    let scripts = scripts::find(&directory, "slt");
+    let scripts = crate::scripts::find(&directory, "slt");
     // The second round sends every sort and every kept result through temporary files.
     let failures: String =
         scripts.iter().flat_map(|script| [4 << 20, 100].map(|work_mem| check(script, work_mem))).collect();

@@ -1,0 +1,13 @@
+//! The tests of the SQL engine on a store in memory. They are one binary, because each further binary links the whole engine again.
+//!
+//! `tests/run sessions::` runs those of one folder.
+
+#[path = "../../tests/harness/scripts.rs"]
+mod scripts;
+
+mod formats;
+mod golden;
+mod planner;
+mod random_views;
+mod sessions;
+mod support;
