@@ -407,6 +407,32 @@ fn nothing_is_left_undone() {
     report("no ignored tests and no stubs", &offenders);
 }
 
+/// `test = false` in a manifest saves the second compilation of a crate, but Cargo then ignores its unit tests without a warning.
+#[test]
+fn no_unit_test_is_in_a_crate_that_builds_none() {
+    let sources = texts(&[".rs"]);
+    let mut offenders = Vec::new();
+    for name in CRATES {
+        let manifest = read(&format!("{name}/Cargo.toml"));
+        let count = |setting: &str| manifest.lines().filter(|line| *line == setting).count();
+        if count("test = false") == 0 {
+            continue;
+        }
+        // `cargo clippy --all-targets` would still check the crate a second time, as a benchmark.
+        if count("bench = false") < count("test = false") {
+            offenders.push(format!("{name}/Cargo.toml: `test = false` without `bench = false`"));
+        }
+        for (path, text) in sources.iter().filter(|(path, _)| path.starts_with(&format!("{name}/src/"))) {
+            for (number, line) in text.lines().enumerate() {
+                if ["#[test]", "::test]", "::test(", "cfg(test)"].iter().any(|mark| line.contains(mark)) {
+                    offenders.push(format!("{path}:{}: {}", number + 1, line.trim()));
+                }
+            }
+        }
+    }
+    report("a crate with `test = false` has no unit tests, because they would never run", &offenders);
+}
+
 #[test]
 fn nothing_tells_where_it_was_made() {
     let forbidden = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];

@@ -10,21 +10,22 @@ use crate::{Address, failure, fence};
 
 /// The statements that define one object.
 #[derive(Default)]
-pub(crate) struct Definition {
+pub struct Definition {
     /// The type of object in the words of `pg_dump`; empty if it is not from there.
     pub kind: String,
     /// Its type and name. No other definition of a dump has the same.
     pub label: String,
+    /// The statements.
     pub sql: String,
 }
 
 impl Definition {
-    pub fn builds_index(&self) -> bool {
+    pub(crate) fn builds_index(&self) -> bool {
         ["INDEX", "CONSTRAINT"].contains(&self.kind.as_str())
     }
 
     /// Whether it would slow the copy down, or refuse rows that the source has.
-    pub fn follows_copy(&self) -> bool {
+    pub(crate) fn follows_copy(&self) -> bool {
         let kinds = ["INDEX ATTACH", "CHECK CONSTRAINT", "FK CONSTRAINT", "TRIGGER", "EVENT TRIGGER"];
         // Adding a primary key rewrites the table, and changes find their rows by the replica identity.
         let is_key = self.sql.contains(" PRIMARY KEY (") || self.sql.contains(" REPLICA IDENTITY USING INDEX ");
@@ -60,7 +61,7 @@ pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<
 }
 
 /// Divides a script at the comments that introduce its objects.
-fn split(mut script: &str) -> Option<Vec<Definition>> {
+pub fn split(mut script: &str) -> Option<Vec<Definition>> {
     let (mut definitions, mut counts) = (Vec::<Definition>::new(), BTreeMap::<String, usize>::new());
     while !script.is_empty() {
         let is_skipped = ["--", "\\", "\n", "SET default_table"].iter().any(|start| script.starts_with(start));
@@ -135,23 +136,4 @@ pub(crate) fn require_unchanged(before: &BTreeMap<String, String>, definitions: 
         "the schema of the source has changed:\n  {}\nMake the same changes at the target, and run `import --accept-schema`.",
         changes.join("\n  ")
     )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_script_is_divided_only_outside_quotes() {
-        let header = "-- Name: it's; Type: FUNCTION; Schema: s; Owner: o\n";
-        for quote in ["'", "\"", "$$", "$_X$"] {
-            let quoted = header.replace('\'', "");
-            let sql = format!("SELECT $1, 'é''', {quote}$_$\n\n{quoted}\\x{quote};\n");
-            let script = format!("SET a = 1;\n{header}--\n{sql}SET default_tablespace = '';\n{header}\\unrestrict k\n");
-            let found = split(&script).unwrap();
-            let found: Vec<_> = found.iter().map(|found| (found.label.as_str(), found.sql.as_str())).collect();
-            assert_eq!(found, [("FUNCTION s.it's", sql.as_str()), ("(2) FUNCTION s.it's", "")]);
-            assert!(split(&format!("{header}SELECT {quote}\n")).is_none());
-        }
-    }
 }

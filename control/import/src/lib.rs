@@ -28,6 +28,7 @@ mod schema;
 mod server;
 mod state;
 mod stream;
+pub mod testing;
 mod transfer;
 
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 /// The time between two lines.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// See the module.
-pub(crate) struct Meter {
+/// The source of lines about the progress of one step.
+pub struct Meter {
     /// The text of an amount.
     unit: fn(u64) -> String,
     /// The first sample. Work that was done before it does not count for the rate.
@@ -16,6 +16,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
+    /// A meter without samples. `unit` gives the text of an amount.
     pub fn new(unit: fn(u64) -> String) -> Self {
         Self { unit, first: None, shown: Duration::ZERO }
     }
@@ -43,22 +44,6 @@ pub(crate) fn size(bytes: u64) -> String {
 }
 
 /// A number of rows with its unit.
-pub(crate) fn rows(count: u64) -> String {
+pub fn rows(count: u64) -> String {
     format!("{count} rows")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_rate_counts_from_the_first_sample() {
-        let (mut meter, begun) = (Meter::new(rows), crate::now());
-        let mut at = |seconds, done| meter.sample(done, 1000, begun + Duration::from_secs(seconds)).unwrap_or_default();
-        assert_eq!(at(0, 100), "");
-        assert_eq!(at(2, 100), "100 rows of 1000 rows, 0 rows/s");
-        assert_eq!(at(3, 110), "");
-        assert_eq!(at(10, 200), "200 rows of 1000 rows, 10 rows/s, about 1m 20s left");
-        assert_eq!(at(20, 1100), "1100 rows of 1100 rows, 50 rows/s");
-    }
 }

@@ -5,6 +5,7 @@ mod ddl;
 mod globals;
 mod load;
 mod moves;
+mod parts;
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;

@@ -1,0 +1,4 @@
+//! Internal items that `tests/replication/import` tests directly.
+
+pub use crate::dump::{Definition, split};
+pub use crate::progress::{Meter, rows};
