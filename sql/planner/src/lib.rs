@@ -46,9 +46,6 @@
 //!   query keeps its indexes and its join order.
 //! - **Absent:** the executor and the columnar engine.
 
-// Tests may read clocks, sleep and draw at random.
-#![cfg_attr(test, allow(clippy::disallowed_methods))]
-
 use alluvium_base::plan_options::ScanMethods;
 
 pub mod binder;
@@ -62,6 +59,7 @@ mod recheck;
 mod rewrite;
 mod statistics;
 pub mod stored;
+pub mod testing;
 pub mod what_if;
 
 use std::sync::Arc;

@@ -4,9 +4,11 @@
 #![allow(clippy::unwrap_used)]
 
 mod engine;
+mod estimates;
 mod golden;
 mod plans;
 mod rewrites;
 mod routines;
 mod schema;
 mod tpch;
+mod tree_check;

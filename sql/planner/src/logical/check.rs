@@ -9,7 +9,7 @@ use crate::plan::JoinKind;
 
 /// Checks that every column is available where it is read, that the sides of a join share none, that lists of columns agree in
 /// length, and that conditions are boolean. The error describes the first fault.
-pub(crate) fn check(rel: &Rel, output: &[ColumnId]) -> Result<(), String> {
+pub fn check(rel: &Rel, output: &[ColumnId]) -> Result<(), String> {
     let mut checker = Checker { fault: None };
     checker.tree(rel, &ColumnSet::default());
     checker.puts_out(rel, output);

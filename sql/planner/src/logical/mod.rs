@@ -1,8 +1,6 @@
 //! The logical plan: relational operators and scalar expressions, as the binder produces them.
 
 pub(crate) mod check;
-#[cfg(test)]
-mod check_tests;
 pub(crate) mod column_set;
 mod cost;
 pub mod rel;

@@ -301,23 +301,3 @@ pub(crate) fn cheapest<'r>(paths: &[PathRef<'r>], limit: Option<f64>) -> PathRef
     let best = paths.iter().min_by(|a, b| a.rank(limit).total_cmp(&b.rank(limit)));
     best.expect("every subtree has a path").clone()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn kept(limit: Option<f64>) -> Vec<f64> {
-        let costs =
-            [(0, 90.0, 100.0), (0, 50.0, 200.0), (0, 0.0, 300.0), (1, 5.0, 500.0), (2, 5.0, 400.0), (0, 90.0, 100.0)];
-        let paths = costs.map(|(keys, startup, total)| {
-            Path::new(Step::Empty { columns: Vec::new() }, Estimate::new(1000.0, startup, total), []).sorted_by(keys)
-        });
-        prune(paths, limit).iter().map(|path| path.estimate.total).collect()
-    }
-
-    #[test]
-    fn a_dearer_path_is_kept_only_for_its_order_or_its_first_rows() {
-        assert_eq!(kept(None), [100.0, 400.0]);
-        assert_eq!(kept(Some(10.0)), [100.0, 300.0, 400.0]);
-    }
-}

@@ -30,7 +30,7 @@ pub(super) fn may_rise(value: &Datum) -> bool {
 }
 
 /// How much of the way from `low` to `high` a value between them is, 0 to 1. In the middle, where the type has no distances.
-fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
+pub fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
     let numbers = match (low, high, value) {
         (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(&**low, &**high, &**value)),
         (Datum::Bytea(low), Datum::Bytea(high), Datum::Bytea(value)) => Some(of_bytes(low, high, value)),
@@ -61,28 +61,4 @@ fn of_bytes(low: &[u8], high: &[u8], value: &[u8]) -> [f64; 3] {
         let text = text.get(common..).unwrap_or_default();
         text.iter().take(BYTES).rev().fold(0.0, |fraction, byte| (fraction + f64::from(*byte)) / 256.0)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use alluvium_types::Datum;
-
-    use super::part_of_bucket;
-
-    #[test]
-    fn values_of_all_types_with_distances() {
-        let text = |text: &str| Datum::text(text);
-        let cases = [
-            (Datum::Int4(10), Datum::Int4(20), Datum::Int4(12), 0.2),
-            (Datum::Timestamptz(1_000_000), Datum::Timestamptz(5_000_000), Datum::Timestamptz(4_000_000), 0.75),
-            (Datum::Date(0), Datum::Date(10), Datum::Date(9), 0.9),
-            (text("code10"), text("code50"), text("code30"), 0.5),
-            (text("a"), text("a"), text("a"), 0.5),
-            (Datum::Bool(false), Datum::Bool(true), Datum::Bool(true), 0.5),
-        ];
-        for (low, high, value, expected) in cases {
-            let part = part_of_bucket(&low, &high, &value);
-            assert!((part - expected).abs() < 0.01, "{value:?} between {low:?} and {high:?}: {part}");
-        }
-    }
 }

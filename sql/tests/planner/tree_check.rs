@@ -1,11 +1,10 @@
 //! Trees that the check accepts and rejects.
 
+use alluvium_planner::logical::rel::Rel;
+use alluvium_planner::logical::scalar::Scalar;
+use alluvium_planner::plan::JoinKind;
+use alluvium_planner::testing::check;
 use alluvium_types::DataType;
-
-use super::check::check;
-use super::rel::Rel;
-use super::scalar::Scalar;
-use crate::plan::JoinKind;
 
 #[test]
 fn faults_are_named() {
