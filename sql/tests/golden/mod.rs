@@ -1,4 +1,7 @@
-//! Golden scripts: SQL from text to rows, over the in-memory engine. What is expected is what PostgreSQL 15 answers.
+//! Golden scripts: SQL from text to rows. What is expected is what PostgreSQL 15 answers.
+//!
+//! `tests/sql/query_forms` runs them on the real server. Here they run on the in-memory engine with a `work_mem` of 100 bytes, which sends
+//! every sort and every kept result through temporary files. A session cannot set so small a value.
 //!
 //! A script is a list of blocks with an empty line between them: a statement, `----`, and its answer. Rows are
 //! written as `psql -At` writes them with `NULL` for NULL; other statements answer with their command tag,
@@ -25,13 +28,14 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 
+const WORK_MEM_BYTES: usize = 100;
+
 /// A connection, as far as scripts need one.
 struct Client {
     store: Arc<dyn Store>,
     manager: CatalogManager,
     row_ids: Arc<RowIds>,
     transaction: Option<Open>,
-    work_mem_bytes: usize,
 }
 
 struct Open {
@@ -41,10 +45,10 @@ struct Open {
 }
 
 impl Client {
-    fn new(work_mem_bytes: usize) -> Self {
+    fn new() -> Self {
         let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
         let manager = CatalogManager::open(Arc::clone(&store)).expect("an empty store opens");
-        Self { store, manager, row_ids: Arc::default(), transaction: None, work_mem_bytes }
+        Self { store, manager, row_ids: Arc::default(), transaction: None }
     }
 
     fn begin(&self) -> Result<Open> {
@@ -110,7 +114,7 @@ impl Client {
                 path_names_temporary: false,
                 temporary: &TemporaryObjects::new(1),
                 eval: &eval,
-                work_mem_bytes: self.work_mem_bytes,
+                work_mem_bytes: WORK_MEM_BYTES,
                 operator_memory: &Arc::default(),
                 spill_space: SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
@@ -145,7 +149,7 @@ impl Client {
             params: Arc::from([]),
             eval: Arc::clone(&eval),
             row_ids: Arc::clone(&self.row_ids),
-            work_mem_bytes: self.work_mem_bytes,
+            work_mem_bytes: WORK_MEM_BYTES,
             operator_memory: Arc::default(),
             spill_space: SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
@@ -192,8 +196,8 @@ impl Client {
 }
 
 /// Runs a script; answers what differs.
-fn check(script: &Path, work_mem_bytes: usize) -> String {
-    let mut client = Client::new(work_mem_bytes);
+fn check(script: &Path) -> String {
+    let mut client = Client::new();
     let content = std::fs::read_to_string(script).expect("a script is a readable file");
     let mut failures = String::new();
     for block in content.split("\n\n") {
@@ -212,11 +216,9 @@ fn check(script: &Path, work_mem_bytes: usize) -> String {
 }
 
 #[test]
-fn scripts_answer_as_postgres_answers() {
+fn scripts_keep_their_answers_when_everything_spills() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let scripts = crate::scripts::find(&directory, "slt");
-    // The second round sends every sort and every kept result through temporary files.
-    let failures: String =
-        scripts.iter().flat_map(|script| [4 << 20, 100].map(|work_mem| check(script, work_mem))).collect();
+    let failures: String = scripts.iter().map(|script| check(script)).collect();
     assert!(failures.is_empty(), "\n{failures}");
 }

@@ -1,9 +1,11 @@
-//! Scripts in sessions over the in-memory engine: what only a session does (foreign keys' actions, notices, settings,
-//! utility statements). What is expected is what PostgreSQL 15 answers, notices included; in `newer/`, what PostgreSQL 18 answers.
+//! Tests in sessions over the in-memory engine: what only a session does (foreign keys' actions, notices, settings, utility statements).
+//!
+//! `tests/sql/query_forms` runs the scripts of this folder on the real server. What they expect is what PostgreSQL 15 answers, notices
+//! included; in `newer/`, what PostgreSQL 18 answers.
 //!
 //! A script is a list of blocks with an empty line between them: a statement, `----`, and its answer. Rows are written as
 //! `psql -At` writes them with `NULL` for NULL (a line with nothing in it as `(empty)`), then the command tag; errors as `ERROR:  <SQLSTATE>: <message>` with their
-//! detail; notices before the rows. Lines that begin with `#` are comments. Each script has a store of its own.
+//! detail; notices before the rows. Lines that begin with `#` are comments. Each script has a server of its own.
 
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
@@ -17,7 +19,6 @@ mod system_searches;
 mod vector_indexes;
 
 use std::fmt::Write as _;
-use std::path::Path;
 use std::time::Duration;
 
 use alluvium_base::error::{ErrorFields, Result};
@@ -98,33 +99,6 @@ fn answer(session: &mut Session, statement: &str) -> String {
         }
     }
     answer.trim_matches('\n').to_owned()
-}
-
-/// Runs a script; answers what differs.
-fn check(script: &Path) -> String {
-    let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
-    let content = std::fs::read_to_string(script).expect("a script is a readable file");
-    let mut failures = String::new();
-    for block in content.split("\n\n") {
-        let lines: Vec<&str> = block.lines().filter(|line| !line.starts_with('#')).collect();
-        let block = lines.join("\n");
-        let Some((statement, expected)) = block.split_once("\n----") else { continue };
-        let (found, expected) = (answer(&mut session, statement.trim()), expected.trim_matches('\n'));
-        if found != expected {
-            let name = script.file_name().unwrap_or_default().to_string_lossy();
-            _ = writeln!(failures, "{name}: {statement}\n-- expected\n{expected}\n-- found\n{found}\n");
-        }
-    }
-    failures
-}
-
-#[test]
-fn scripts_answer_as_postgres_answers() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sessions");
-    let scripts = crate::scripts::find(&directory, "slt");
-    let failures: String = scripts.iter().map(|script| check(script)).collect();
-    assert!(failures.is_empty(), "\n{failures}");
 }
 
 /// One session has done `first` in a transaction block when another sends `second`: whether that waits, and what it answers

@@ -12,12 +12,16 @@ use crate::harness::raw::{Raw, startup};
 pub struct Answer {
     /// The number of result columns, if they were described.
     pub width: Option<usize>,
-    /// As the scripts write them.
+    /// The values of each row, with `|` between them and `NULL` for NULL.
     pub rows: Vec<String>,
     /// The last command tag.
     pub tag: String,
     /// SQLSTATE and message.
     pub error: Option<(String, String)>,
+    /// The detail of the error.
+    pub detail: Option<String>,
+    /// The notices and their details, as the scripts write them.
+    pub notices: Vec<String>,
 }
 
 impl Answer {
@@ -67,11 +71,15 @@ impl Client {
                 b'D' => answer.rows.push(row(&body)),
                 b'C' => answer.tag = String::from_utf8_lossy(&body[..body.len() - 1]).into_owned(),
                 b'E' => {
-                    let fields = String::from_utf8_lossy(&body);
-                    let field =
-                        |code: char| fields.split('\0').find_map(|field| field.strip_prefix(code)).map(str::to_owned);
-                    answer.error = field('C').zip(field('M'));
+                    answer.error = field(&body, 'C').zip(field(&body, 'M'));
+                    answer.detail = field(&body, 'D');
                     answer.rows.clear();
+                }
+                b'N' => {
+                    let severity = field(&body, 'S').expect("a notice has a severity");
+                    let message = field(&body, 'M').expect("a notice has a message");
+                    answer.notices.push(format!("{severity}:  {message}"));
+                    answer.notices.extend(field(&body, 'D').map(|detail| format!("DETAIL:  {detail}")));
                 }
                 b'Z' => {
                     self.status = body[0];
@@ -100,6 +108,11 @@ impl Client {
         assert_eq!((begun.error, ended.error), (None, None), "around {text}");
         answer
     }
+}
+
+/// A field of an ErrorResponse or a NoticeResponse.
+fn field(body: &[u8], code: char) -> Option<String> {
+    String::from_utf8_lossy(body).split('\0').find_map(|field| field.strip_prefix(code)).map(str::to_owned)
 }
 
 fn row(mut body: &[u8]) -> String {

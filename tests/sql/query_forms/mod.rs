@@ -3,8 +3,12 @@
 //!
 //! Rows are compared in order if the query has an ORDER BY, and errors by their SQLSTATE. `query_forms/exemptions.txt` lists the
 //! exceptions with their reasons. `ALLUVIUM_SCRIPT=joins` runs only the scripts with that in their name.
+//!
+//! A script runs in one of the forms, which `rotation.rs` chooses. With `ALLUVIUM_SCRIPT` or `ALLUVIUM_FORMS=all` it runs in all of them.
 
 mod client;
+mod notation;
+mod rotation;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,11 +16,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use client::{Answer, Client};
+use notation::Notation;
+use rotation::{FORMS, Forms};
 
 use crate::harness::Program;
 use crate::harness::tools::{repository, setting};
 
-const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "replica"];
 /// Scripts that run at once. Each spends much of its time waiting: for its server to start, for the log and for the replica.
 const WORKERS: usize = 3;
 /// Settings that the replica's session takes from the script's. Those for superusers come before the role.
@@ -33,8 +38,11 @@ struct Report {
 /// One script's sessions.
 struct Script<'s> {
     name: String,
+    notation: Notation,
+    forms: &'static [&'static str],
     primary: Client,
-    replica: Client,
+    /// Present if `replica` is among the forms.
+    replica: Option<Client>,
     /// Names of the temporary relations and sequences; none if the replica's session has yet to follow a statement.
     primary_only: Option<Vec<String>>,
     exemptions: &'s str,
@@ -47,7 +55,7 @@ impl Script<'_> {
         let mut rules =
             self.exemptions.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(": "));
         rules.any(|(forms, text)| {
-            statement.contains(text) && forms.split(' ').any(|named| named == form || named == "all" && form != "plain")
+            statement.contains(text) && forms.split(' ').any(|named| named == form || named == "all")
         })
     }
 
@@ -67,23 +75,32 @@ impl Script<'_> {
         let first = words(query).next().unwrap_or_default();
         let is_query = ["select", "with", "values", "table"].contains(&&*first) && !outermost(query).contains(';');
         // The forms come first, because an error of the statement itself ends its transaction.
-        if is_query && self.primary.status != b'E' && !self.is_exempt("all", query) {
-            self.compare_forms(query);
+        let first_answer = if is_query && self.primary.status != b'E' && !self.is_exempt("all", query) {
+            let first_answer = self.primary.try_out(query);
+            self.compare_forms(query, &first_answer);
+            Some(first_answer)
         } else {
             self.primary_only = None;
-        }
+            None
+        };
         let found = self.primary.run(statement);
         self.primary_only.take_if(|_| words(query).any(|word| word == "set_config"));
-        if !self.is_exempt("plain", statement) {
-            self.count("plain");
-            if !is_expected(&found, expected) {
-                self.fail("plain", statement, expected, &found);
-            }
+        self.count("plain");
+        let expected = self.notation.trim(expected);
+        let written = self.notation.write(&found);
+        if written != expected {
+            let name = &self.name;
+            self.report.failures.push(format!("{name}: {statement}\n-- expected\n{expected}\n-- found\n{written}\n"));
+        }
+        // The run that was compared with the script may have used a cached plan, so the first run must agree with it.
+        if let Some(first_answer) = first_answer
+            && (&first_answer.rows, &first_answer.error) != (&found.rows, &found.error)
+        {
+            self.fail("first run", query, (&found.rows, &found.error), &first_answer);
         }
     }
 
-    fn compare_forms(&mut self, query: &str) {
-        let plain = self.primary.try_out(query);
+    fn compare_forms(&mut self, query: &str, plain: &Answer) {
         // Text with a syntax error means something else inside other text.
         if plain.state() == Some("42601") {
             return;
@@ -96,12 +113,12 @@ impl Script<'_> {
             }
             (rows, answer.state().map(str::to_owned))
         };
-        for form in FORMS {
+        for &form in self.forms {
             if !self.is_exempt(form, query)
-                && let Some(found) = self.in_form(form, query, &plain)
+                && let Some(found) = self.in_form(form, query, plain)
             {
                 self.count(form);
-                if comparable(&found) != comparable(&plain) {
+                if comparable(&found) != comparable(plain) {
                     self.fail(form, query, (&plain.rows, &plain.error), &found);
                 }
             }
@@ -158,15 +175,15 @@ impl Script<'_> {
         if self.primary.status != b'I' {
             return None;
         }
+        let replica = self.replica.as_mut().expect("a script in this form has a replica");
         let primary_only = self.primary_only.get_or_insert_with(|| {
             let lsn = self.primary.rows("SELECT pg_current_wal_lsn()").concat();
-            self.replica.rows(&format!("RESET SESSION AUTHORIZATION; SET alluvium.read_after = '{lsn}'"));
+            replica.rows(&format!("RESET SESSION AUTHORIZATION; SET alluvium.read_after = '{lsn}'"));
             let set = "format('SELECT set_config(%L, %L, false);', name, current_setting(name))";
-            self.replica
-                .rows(&self.primary.rows(&format!("SELECT {set} FROM unnest(ARRAY[{SETTINGS}]) AS name")).concat());
+            replica.rows(&self.primary.rows(&format!("SELECT {set} FROM unnest(ARRAY[{SETTINGS}]) AS name")).concat());
             self.primary.rows("SELECT relname FROM pg_catalog.pg_class WHERE relpersistence = 't' OR relkind = 'S'")
         });
-        (!words(query).any(|word| primary_only.contains(&word))).then(|| self.replica.run(query))
+        (!words(query).any(|word| primary_only.contains(&word))).then(|| replica.run(query))
     }
 }
 
@@ -208,28 +225,22 @@ fn with_parameters(query: &str) -> (String, String) {
     (text, if values.is_empty() { String::new() } else { format!("({})", values.join(", ")) })
 }
 
-/// Whether an answer has the rows or the SQLSTATE that a script expects. The scripts' own runners compare notices and messages.
-fn is_expected(found: &Answer, expected: &str) -> bool {
-    if let Some(state) = found.state() {
-        return expected.contains(&format!("ERROR:  {state}:"));
-    }
-    let (expected, rows) = (expected.replace("(empty)", ""), found.rows.join("\n"));
-    let expected = expected.trim().strip_suffix(found.tag.as_str()).unwrap_or(&expected).trim();
-    let is_notice = |text: &str| {
-        ["NOTICE:", "WARNING:", "INFO:"].iter().any(|level| text.starts_with(level)) && !text.contains("ERROR:")
-    };
-    expected.strip_suffix(rows.trim()).is_some_and(|before| before.is_empty() || is_notice(before))
-}
-
-fn run_script(path: &Path, exemptions: &str, report: &mut Report) {
+fn run_script(path: &Path, notation: Notation, forms: &'static [&'static str], exemptions: &str, report: &mut Report) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     // The scripts expect the limits of the stack and of one value, which a small `--memory` would lower.
-    let options = ["--memory", "2GiB", "--replicas", "1", "--read-listen", "127.0.0.1:0"];
+    let mut options = vec!["--memory", "2GiB"];
+    let has_replica = forms.contains(&"replica");
+    if has_replica {
+        options.extend(["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
+    }
     let program = Program::start_with(directory.path(), &options);
-    let (primary, mut replica) = (Client::connect(program.address), Client::connect(program.address_of("reads")));
-    assert_eq!(replica.rows("SELECT pg_is_in_recovery()"), ["t"]);
+    let primary = Client::connect(program.address);
+    let mut replica = has_replica.then(|| Client::connect(program.address_of("reads")));
+    if let Some(replica) = &mut replica {
+        assert_eq!(replica.rows("SELECT pg_is_in_recovery()"), ["t"]);
+    }
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut script = Script { name, primary, replica, primary_only: None, exemptions, report };
+    let mut script = Script { name, notation, forms, primary, replica, primary_only: None, exemptions, report };
     for block in std::fs::read_to_string(path).expect("a readable script").split("\n\n") {
         let block = block.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
         if let Some((statement, expected)) = block.split_once("\n----") {
@@ -239,20 +250,24 @@ fn run_script(path: &Path, exemptions: &str, report: &mut Report) {
     program.kill();
 }
 
-/// Runs the scripts of a folder. At least `queries` must run in each form, and `by_columns` with a columnar part.
-fn check(folder: &str, queries: usize, by_columns: usize) {
+/// Runs the scripts of a folder. If every script runs in a form, at least `queries` must be compared in it, and `by_columns` of the form
+/// `columns` must have a columnar part.
+fn check(notation: Notation, queries: usize, by_columns: usize) {
+    let folder = notation.folder();
     let exemptions =
         std::fs::read_to_string(repository().join("tests/sql/query_forms/exemptions.txt")).expect("a readable list");
     let only = setting("ALLUVIUM_SCRIPT", String::new());
+    let forms = Forms::from_environment(!only.is_empty());
     let mut scripts = crate::harness::scripts::find(&repository().join("sql/tests").join(folder), "slt");
     scripts.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(&only)));
+    let mut scripts: Vec<_> = scripts.into_iter().enumerate().collect();
     // The longest script starts first.
-    scripts.sort_by_key(|entry| Reverse(entry.metadata().expect("a readable script").len()));
+    scripts.sort_by_key(|(_, path)| Reverse(path.metadata().expect("a readable script").len()));
     let next = AtomicUsize::new(0);
     let work = || {
         let mut report = Report::default();
-        while let Some(entry) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
-            run_script(entry, &exemptions, &mut report);
+        while let Some((position, path)) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
+            run_script(path, notation, forms.of_script(*position), &exemptions, &mut report);
         }
         report
     };
@@ -264,19 +279,40 @@ fn check(folder: &str, queries: usize, by_columns: usize) {
             failures.extend(report.failures);
         }
     });
-    println!("{folder}: {counts:?}");
-    assert!(failures.is_empty(), "{} differences:\n{}", failures.len(), failures.join("\n"));
-    for (form, least) in FORMS.map(|form| (form, queries)).into_iter().chain([("with a columnar part", by_columns)]) {
-        assert!(!only.is_empty() || counts.get(form).is_some_and(|count| *count >= least), "{form}: {counts:?}");
+    println!("{folder}, {forms:?}: {counts:?}");
+    assert!(
+        failures.is_empty(),
+        "{} differences; ALLUVIUM_SCRIPT=NAME repeats a script in all forms:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
+    if only.is_empty() {
+        assert_coverage(forms, &counts, queries, by_columns);
+    }
+}
+
+/// Fails if too few queries were compared, as happens when an exemption is too wide or a form stops applying.
+fn assert_coverage(forms: Forms, counts: &BTreeMap<&str, usize>, queries: usize, by_columns: usize) {
+    let count = |form: &str| counts.get(form).copied().unwrap_or(0);
+    if let Forms::Rotating(_) = forms {
+        // The share of one form depends on the scripts that fall to it.
+        assert!(FORMS.into_iter().all(|form| count(form) > 0), "{counts:?}");
+        assert!(FORMS.into_iter().map(count).sum::<usize>() >= queries, "{counts:?}");
+        assert!(count("with a columnar part") > 0, "{counts:?}");
+        return;
+    }
+    for &form in forms.of_script(0) {
+        assert!(count(form) >= queries, "{form}: {counts:?}");
+        assert!(form != "columns" || count("with a columnar part") >= by_columns, "{counts:?}");
     }
 }
 
 #[test]
 fn golden_scripts_have_one_answer_in_every_form() {
-    check("golden", 330, 65);
+    check(Notation::Golden, 330, 65);
 }
 
 #[test]
 fn session_scripts_have_one_answer_in_every_form() {
-    check("sessions", 450, 100);
+    check(Notation::Sessions, 450, 100);
 }
