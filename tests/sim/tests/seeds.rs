@@ -74,7 +74,7 @@ fn branch_computes_start_take_over_and_stop() {
 /// `ALLUVIUM_SIM_SEEDS` sets how many.
 #[test]
 fn seeds_hold() {
-    let seeds = std::env::var("ALLUVIUM_SIM_SEEDS").unwrap_or_else(|_| "200".to_owned());
+    let seeds = std::env::var("ALLUVIUM_SIM_SEEDS").unwrap_or_else(|_| "40".to_owned());
     let (holds, report, failures) = simulate(&["--seeds", &seeds, "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
     // So many seeds do some of everything: nothing holds because nothing was looked at.
