@@ -1,4 +1,4 @@
-# Runs the gate, `.ci/run`, and lints the Helm chart, for every pull request and every commit on main.
+# Runs the three parts of the gate, `.ci/run`, side by side, and lints the Helm chart, for every pull request and every commit on main.
 name: CI
 
 on:
@@ -15,6 +15,11 @@ concurrency:
 
 jobs:
   gate:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lints, sql, program]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
@@ -34,9 +39,9 @@ jobs:
           path: |
             /usr/local/cargo/registry
             /var/cache/alluvium
-          key: gate-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
-          restore-keys: gate-
-      - run: .ci/run
+          key: gate-${{ matrix.part }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          restore-keys: gate-${{ matrix.part }}-
+      - run: .ci/run ${{ matrix.part }}
 
   chart:
     runs-on: ubuntu-24.04

@@ -1,4 +1,5 @@
-# Searches with seeds that no earlier run has used, and checks the dependencies against the advisory database.
+# Searches with seeds that no earlier run has used, runs the SQL scripts in all forms, and checks the dependencies
+# against the advisory database.
 # A failure prints its seed: see docs/internals/generated-tests.md and docs/internals/simulation.md.
 name: Nightly
 
@@ -34,6 +35,8 @@ jobs:
             command: >-
               tests/setup && ALLUVIUM_WORK_SEED=$SEED ALLUVIUM_WORK_SECONDS=3600
               cargo test --locked --release --test program work_oracle::queries -- --nocapture
+          - name: forms of queries
+            command: ALLUVIUM_FORMS=all cargo test --locked --test program query_forms -- --nocapture
           - name: fuzz targets
             command: >-
               ALLUVIUM_FUZZ_SEED=$SEED ALLUVIUM_FUZZ_SECONDS=600

@@ -433,6 +433,45 @@ fn no_unit_test_is_in_a_crate_that_builds_none() {
     report("a crate with `test = false` has no unit tests, because they would never run", &offenders);
 }
 
+/// The numbers of the lines at which code blocks begin that rustdoc would run as tests: fenced blocks that are not marked as `text`,
+/// and indented blocks.
+fn doc_tests(source: &str) -> Vec<usize> {
+    let mut found = Vec::new();
+    let mut is_in_fence = false;
+    let mut is_after_blank = true;
+    for (number, line) in source.lines().enumerate() {
+        let line = line.trim_start();
+        let Some(text) = line.strip_prefix("///").or_else(|| line.strip_prefix("//!")) else {
+            is_after_blank = true;
+            continue;
+        };
+        let fence = ["```", "~~~"].iter().find_map(|fence| text.trim().strip_prefix(fence));
+        let is_test = match fence {
+            Some(language) => language != "text",
+            // One space follows the comment's mark, and four more begin a block.
+            None => is_after_blank && text.starts_with("     "),
+        };
+        if is_test && !is_in_fence {
+            found.push(number + 1);
+        }
+        is_in_fence ^= fence.is_some();
+        is_after_blank = text.trim().is_empty();
+    }
+    found
+}
+
+/// The gate runs no doc tests, because that would start rustdoc for every crate.
+#[test]
+fn no_doc_comment_holds_a_test() {
+    assert_eq!(doc_tests("/// ```\n/// f();\n/// ```\n///\n///     g();\n//! ```rust\n//! ```"), [1, 5, 6]);
+    assert_eq!(doc_tests("//! ```text\n//!\n//!      a picture\n//! ```\n//! - an item\n//!     goes on"), [0; 0]);
+    let mut offenders = Vec::new();
+    for (path, text) in texts(&[".rs"]) {
+        offenders.extend(doc_tests(&text).into_iter().map(|number| format!("{path}:{number}")));
+    }
+    report("a code block in a doc comment is fenced and marked as `text`; examples belong in tests", &offenders);
+}
+
 #[test]
 fn nothing_tells_where_it_was_made() {
     let forbidden = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
