@@ -1,5 +1,6 @@
 //! Seeds of the gate.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
 fn simulate(arguments: &[&str]) -> (bool, String, String) {
@@ -71,15 +72,23 @@ fn branch_computes_start_take_over_and_stop() {
     }
 }
 
-/// `ALLUVIUM_SIM_SEEDS` sets how many.
+/// `ALLUVIUM_SIM_SEEDS` sets how many. A fifth of them run with `--failover`, because few ordinary seeds promote a standby.
 #[test]
 fn seeds_hold() {
-    let seeds = std::env::var("ALLUVIUM_SIM_SEEDS").unwrap_or_else(|_| "40".to_owned());
-    let (holds, report, failures) = simulate(&["--seeds", &seeds, "--jobs", "2"]);
-    assert!(holds, "{report}\n{failures}");
+    let seeds: u64 = std::env::var("ALLUVIUM_SIM_SEEDS").map_or(40, |text| text.parse().expect("a number of seeds"));
+    let failover_seeds = seeds / 5;
+    let mut totals = BTreeMap::<String, u64>::new();
+    for (count, mixture) in [(seeds - failover_seeds, &[][..]), (failover_seeds, &["--failover"])] {
+        let (holds, report, failures) = simulate(&[&["--seeds", &count.to_string(), "--jobs", "2"], mixture].concat());
+        assert!(holds, "{mixture:?}: {report}\n{failures}");
+        let told = report.split_once(": ").and_then(|(_, told)| told.split_once(';')).expect("totals").0;
+        for total in told.split(", ") {
+            let (number, name) = total.split_once(' ').expect("a number and its name");
+            *totals.entry(name.to_owned()).or_default() += number.parse::<u64>().expect("a number");
+        }
+    }
     // So many seeds do some of everything: nothing holds because nothing was looked at.
-    let totals = report.split_once(": ").and_then(|(_, told)| told.split_once(';')).expect("totals").0;
-    assert!(totals.split(", ").count() >= 8 && totals.split(", ").all(|total| !total.starts_with("0 ")), "{report}");
+    assert!(totals.len() >= 8 && totals.values().all(|total| *total > 0), "{totals:?}");
 }
 
 /// The assertions are in `restore/mod.rs`. `ALLUVIUM_SIM_RESTORES` sets how many seeds.
