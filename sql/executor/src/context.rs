@@ -15,6 +15,7 @@ use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
 use super::operators::{Counters, CteState, MemoizeCache, SortBound};
+use super::row_writer::held::Holding;
 use super::row_writer::postponed::PostponedRows;
 use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext, Written};
@@ -43,6 +44,8 @@ pub(super) struct Shape {
     pub(super) checks_domains: bool,
     /// RETURNING reads the locators of written rows.
     pub(super) returns_locators: bool,
+    /// It locks the rows of a query, or calls a function that takes an advisory lock.
+    pub(super) takes_locks: bool,
     /// It calls `set_config` or fires triggers.
     pub(super) may_change_settings: bool,
     /// It calls a STABLE function that the session answers, or a routine that may call one.
@@ -93,6 +96,7 @@ pub(crate) struct Context {
     pub(super) sort_bound: Cell<SortBound>,
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
+    pub(super) holding: RefCell<Holding>,
     /// The last answer of [`Context::capture_of`].
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
@@ -103,6 +107,8 @@ pub(crate) struct Context {
     pub(super) calls_volatile_routine: bool,
     /// See [`Shape::allows_read_ahead`].
     pub(super) allows_read_ahead: bool,
+    /// See [`Shape::takes_locks`].
+    pub(super) takes_locks: bool,
     /// Whether a query of its WITH writes, beside the statement itself.
     pub(super) has_several_writers: bool,
     /// The table and the locator of the row that was written last. `None` unless RETURNING reads them.
@@ -132,12 +138,14 @@ impl Context {
             sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
+            holding: RefCell::default(),
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),
             searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
+            takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
         }
@@ -163,12 +171,14 @@ impl Context {
             sort_bound: Cell::new(SortBound::NONE),
             references: References::default(),
             postponed: Cell::new(None),
+            holding: RefCell::default(),
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),
             searched_rows: Cell::new(0),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
+            takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
         }

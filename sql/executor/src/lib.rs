@@ -98,7 +98,7 @@ pub use hierarchy::PartitionLocks;
 pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::{Window, load_by_unique_keys};
-pub use row_writer::references::{DeletedKeys, TakenKey};
+pub use row_writer::references::{DeletedKeys, KeysMark, TakenKey};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};

@@ -242,7 +242,32 @@ async fn constraints_hold_on_every_way_in() {
 
 #[tokio::test]
 async fn writers_of_an_exclusion_constraint_wait_only_for_conflicts() {
-    run("exclusion").await.0.stop();
+    run("locks/exclusion").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_foreign_key_locks_the_referenced_row() {
+    run("locks/referenced_rows").await.0.stop();
+}
+
+#[tokio::test]
+async fn the_check_of_a_key_waits_only_for_its_writers() {
+    run("locks/unique_keys").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_deferred_check_locks_when_it_is_made() {
+    run("locks/deferred_checks").await.0.stop();
+}
+
+#[tokio::test]
+async fn an_insert_takes_its_keys_in_the_order_of_its_rows() {
+    run("locks/insert_order").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_row_that_waits_for_its_key_stays_visible() {
+    run("locks/blocked_updates").await.0.stop();
 }
 
 #[tokio::test]

@@ -62,18 +62,22 @@ impl LockTable {
         Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
     }
 
-    /// Waits in the queue of a lock until it could be granted, and leaves it as it was. Errors are as for [`LockTable::lock`].
+    /// Waits in the queue of a lock until it could be granted in one mode, and leaves it as it was. The result is false if the request
+    /// was skipped. Errors are as for [`LockTable::lock`].
     pub(crate) fn wait_until_free(
         &self,
         owner: OwnerId,
         name: LockName,
-        modes: LockModes,
+        mode: LockModes,
+        policy: WaitPolicy,
         interrupt: &Interrupt,
-    ) -> Result<Observed<()>> {
-        if self.acquire(owner, name, modes, WaitPolicy::Block, interrupt)? != Acquired::Already {
-            self.give_back(owner, name, modes);
+    ) -> Result<Observed<bool>> {
+        match self.acquire(owner, name, mode, policy, interrupt)? {
+            Acquired::Skipped => return Ok(Observed::read(false, Lsn::ZERO)),
+            Acquired::Already => {}
+            Acquired::New | Acquired::Raised(_) => self.give_back(owner, name, mode),
         }
-        Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
+        Ok(Observed::read(true, self.commit_lsns.released_at(name, mode)))
     }
 
     /// Attaches to the outcome of a request the last commit that may have released the lock.
@@ -98,7 +102,7 @@ impl LockTable {
         self.weaken(owner, grant.name, grant.before);
     }
 
-    /// Releases some modes of an advisory lock, and leaves the owner its other modes.
+    /// Releases some modes of a row's lock or of an advisory lock, and leaves the owner its other modes.
     pub(crate) fn unlock_modes(&self, owner: OwnerId, name: LockName, modes: LockModes, handover: Handover) {
         self.commit_lsns.note_release(name, modes, handover);
         self.give_back(owner, name, modes);

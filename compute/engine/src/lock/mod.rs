@@ -2,7 +2,8 @@
 //!
 //! One structure serves both. A lock has a [`LockName`]; a row's name is its tree and a 64-bit hash of its
 //! key, so that a lock owns no key bytes. Two keys with one hash share a lock: the cost is a wait that need
-//! not have been, never a wrong result. Row modes are mapped on the table modes with the same conflicts.
+//! not have been, never a wrong result. Row modes are mapped on the table modes with the same conflicts. The claim of
+//! a unique key is a further mode of the same lock, so the write of a row takes one request (`sql/base/src/store/row_locks.rs`).
 //!
 //! - **Fairness** is first come, first served: a request waits behind every earlier waiter it conflicts with.
 //!   An owner that already holds the lock in another mode goes first, or it would wait for transactions

@@ -1,10 +1,10 @@
-//! PostgreSQL's table lock modes and their conflicts.
+//! Lock modes and their conflicts: PostgreSQL's table lock modes, and two further ones for the writers of rows and keys.
 
 use alluvium_base::store::{RowLockMode, TableLockMode};
 
-/// A set of lock modes, one bit each.
+/// A set of lock modes, one bit each. The lower eight are those of tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LockModes(pub(super) u8);
+pub(crate) struct LockModes(pub(super) u16);
 
 const ALL: [TableLockMode; 8] = [
     TableLockMode::AccessShare,
@@ -20,6 +20,12 @@ const ALL: [TableLockMode; 8] = [
 impl LockModes {
     /// No mode.
     pub(crate) const NONE: LockModes = LockModes(0);
+    /// The mode that tells that its holder is writing a row. It comes with a row mode, waits for nothing itself, and keeps out claims.
+    pub(crate) const WRITE: LockModes = LockModes(1 << 8);
+    /// The claim of a unique key. It waits for writers and for other claims, and keeps out only claims.
+    pub(crate) const CLAIM: LockModes = LockModes(1 << 9);
+    /// The modes that are no table's.
+    const OF_WRITERS: LockModes = Self::WRITE.union(Self::CLAIM);
 
     /// The set of one mode.
     pub(crate) const fn of(mode: TableLockMode) -> Self {
@@ -28,12 +34,13 @@ impl LockModes {
 
     /// A row mode, as the table mode with the same conflicts. Postgres shows them under the same names.
     pub(crate) const fn of_row(mode: RowLockMode) -> Self {
-        Self::of(match mode {
+        let strength = Self::of(match mode {
             RowLockMode::KeyShare => TableLockMode::AccessShare,
             RowLockMode::Share => TableLockMode::RowShare,
-            RowLockMode::NoKeyUpdate => TableLockMode::Exclusive,
-            RowLockMode::Exclusive => TableLockMode::AccessExclusive,
-        })
+            RowLockMode::NoKeyUpdate | RowLockMode::Update => TableLockMode::Exclusive,
+            RowLockMode::Exclusive | RowLockMode::Delete => TableLockMode::AccessExclusive,
+        });
+        if mode.is_write() { strength.union(Self::WRITE) } else { strength }
     }
 
     /// The mode of an advisory lock.
@@ -41,9 +48,10 @@ impl LockModes {
         Self::of(if exclusive { TableLockMode::Exclusive } else { TableLockMode::Share })
     }
 
-    /// Each mode of the set, weakest first.
+    /// Each mode of the set as users see it, weakest first. A claim by itself is shown as an exclusive lock.
     pub(crate) fn iter(self) -> impl Iterator<Item = TableLockMode> {
-        ALL.into_iter().filter(move |mode| self.contains(Self::of(*mode)))
+        let shown = if self.0 == Self::CLAIM.0 { Self::of(TableLockMode::Exclusive) } else { self };
+        ALL.into_iter().filter(move |mode| shown.contains(Self::of(*mode)))
     }
 
     /// The set without those of another.
@@ -65,16 +73,18 @@ impl LockModes {
 
     /// True when a holder of a row in `self` need not ask for `other`. Each row mode keeps out what the weaker ones do.
     pub(crate) const fn covers_row(self, other: Self) -> bool {
-        self.0 >= other.0
+        self.minus(Self::OF_WRITERS).0 >= other.minus(Self::OF_WRITERS).0
+            && self.contains(other.intersection(Self::OF_WRITERS))
     }
 
     const fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// True when a holder of `self` keeps out a request for `other`. Symmetric.
+    /// True when a holder of `self` keeps out a request for `other`. It is symmetric, except that a write does not wait for a claim.
     pub(crate) fn conflicts_with(self, other: Self) -> bool {
-        ALL.iter().any(|mode| self.contains(Self::of(*mode)) && other.intersects(conflicts_of(*mode)))
+        other.contains(Self::CLAIM) && self.intersects(Self::OF_WRITERS)
+            || ALL.iter().any(|mode| self.contains(Self::of(*mode)) && other.intersects(conflicts_of(*mode)))
     }
 
     /// True for the table modes of queries and of writers of rows. They admit each other.
@@ -89,7 +99,7 @@ impl LockModes {
 
     /// The strongest mode's name, as Postgres writes it.
     pub(crate) fn name(self) -> &'static str {
-        match ALL.iter().rev().find(|mode| self.contains(Self::of(**mode))) {
+        match self.iter().last() {
             Some(TableLockMode::AccessShare) => "AccessShareLock",
             Some(TableLockMode::RowShare) => "RowShareLock",
             Some(TableLockMode::RowExclusive) => "RowExclusiveLock",

@@ -3,7 +3,7 @@
 //! Names are hashes, so lookups have no locality. Blocks are therefore small, and their entries have one size for binary search.
 //!
 //! ```text
-//!   entry   tree u64 · hash of the key u64 · position u56 · modes u8, big-endian
+//!   entry   tree u64 · hash of the key u64 · position u48 · modes u16, big-endian
 //! ```
 
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) struct Entry {
 
 impl Entry {
     fn encode(self, out: &mut Vec<u8>) {
-        let words = [self.name.space, self.name.key, (self.position << 8) | u64::from(self.modes.0)];
+        let words = [self.name.space, self.name.key, (self.position << 16) | u64::from(self.modes.0)];
         out.extend_from_slice(words.map(u64::to_be_bytes).as_flattened());
     }
 
@@ -39,8 +39,8 @@ impl Entry {
         let word = |at: usize| u64::from_be_bytes(bytes.as_chunks::<8>().0[at]);
         Self {
             name: LockName { space: word(0), key: word(1) },
-            position: word(2) >> 8,
-            modes: LockModes(word(2) as u8),
+            position: word(2) >> 16,
+            modes: LockModes(word(2) as u16),
         }
     }
 }

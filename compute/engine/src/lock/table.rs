@@ -270,6 +270,17 @@ pub(crate) enum Acquired {
     Skipped,
 }
 
+impl Acquired {
+    /// The modes that the owner had before the request. `None` if the request has given it nothing.
+    pub(crate) fn modes_before(self) -> Option<LockModes> {
+        match self {
+            Self::New => Some(LockModes::NONE),
+            Self::Raised(before) => Some(before),
+            Self::Already | Self::Skipped => None,
+        }
+    }
+}
+
 impl LockTable {
     pub(crate) fn new() -> Self {
         Self {

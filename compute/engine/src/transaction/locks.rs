@@ -57,13 +57,18 @@ impl Locks {
 
     /// Notes what was acquired of a row or an advisory lock.
     pub fn add(&mut self, name: LockName, modes: LockModes, acquired: Acquired) {
-        let before = match acquired {
-            Acquired::New => LockModes::NONE,
-            Acquired::Raised(before) => before,
-            Acquired::Already | Acquired::Skipped => return,
-        };
+        let Some(before) = acquired.modes_before() else { return };
         let grants = if name.is_row() { &mut self.rows } else { &mut self.advisory };
         grants.push(Grant { name, modes, before });
+    }
+
+    /// Gives back [`LockModes::WRITE`] of a row's lock. A lock that has moved to disk keeps that mode, which may cost a needless wait.
+    pub fn withdraw_write(&mut self, table: &LockTable, name: LockName, handover: Handover) {
+        let is_write = |grant: &&mut Grant| grant.name == name && grant.modes.contains(LockModes::WRITE);
+        if let Some(grant) = self.rows.iter_mut().rfind(is_write) {
+            grant.modes = grant.modes.minus(LockModes::WRITE);
+            table.unlock_modes(self.owner, name, LockModes::WRITE, handover);
+        }
     }
 
     /// Moves row locks to disk when there are many.

@@ -18,6 +18,7 @@ mod differences;
 mod key_batch;
 mod range_batch;
 mod reservation;
+mod row_locks;
 mod statement;
 
 use std::ops::Bound;
@@ -36,6 +37,7 @@ pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
 pub use self::range_batch::RangeBatch;
 pub use self::reservation::Reservation;
+pub use self::row_locks::{KeyClaim, RowLockMode};
 pub use self::statement::{
     LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements,
 };
@@ -88,19 +90,6 @@ pub enum TableLockMode {
     ShareRowExclusive,
     Exclusive,
     AccessExclusive,
-}
-
-/// Row lock strengths, weakest first, as in Postgres. The two that share admit each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RowLockMode {
-    /// `FOR KEY SHARE`, foreign keys: the row's keys stay. Keeps out only [`RowLockMode::Exclusive`].
-    KeyShare,
-    /// `FOR SHARE`: the row stays as it is.
-    Share,
-    /// `FOR NO KEY UPDATE`, an UPDATE that leaves the keys alone. Admits [`RowLockMode::KeyShare`].
-    NoKeyUpdate,
-    /// `FOR UPDATE`, DELETE, an UPDATE of a key, an INSERT of one. Admits nothing.
-    Exclusive,
 }
 
 /// The key of `pg_advisory_lock`: one or two application-defined numbers. Each database has its own.
@@ -341,7 +330,7 @@ pub trait Transaction: Statements + Send + Sync {
     /// COMMITTED, for a key that the transaction has written, and in a tree that is newer than the snapshot.
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
 
-    /// 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which are locked and free. A write
+    /// 40001 if the snapshot of a REPEATABLE READ transaction still shows one of these unique keys, which are claimed and free. A write
     /// would hide the snapshot's row or entry, while the table's other trees went on showing theirs.
     fn check_key_reuse(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()>;
 
@@ -351,17 +340,29 @@ pub trait Transaction: Statements + Send + Sync {
     /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has
     /// moved there. A row that other transactions could still move is locked in `mode`. 40001 or 54000 when it cannot be followed.
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
-    /// Locks a key that a row is to be inserted at. What stands there now decides ([`Transaction::get_latest`]), not what
-    /// the snapshot shows: a later commit of the same key is a duplicate under REPEATABLE READ, too.
+    /// Locks a key against every other use, whether or not something stands at it: it is both a claim and [`RowLockMode::Delete`].
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
-    /// [`Transaction::lock_key`] as [`RowLockMode::NoKeyUpdate`], for a key at which a row may be updated instead.
-    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Claims a unique key, unless something stands at it. The newest state decides ([`Transaction::get_latest`]), so a commit of the
+    /// same key after the snapshot is a duplicate under REPEATABLE READ, too.
+    fn claim_key(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<KeyClaim>;
+    /// Locks the row at a key in `mode` and returns its newest value, or claims the key if there is no row. Both are one request, so
+    /// the upserts of one row are served in the order in which they came.
+    fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
+    /// Waits as a claim of the key would, and takes nothing. False only with [`WaitPolicy::Skip`], if the key has another writer.
+    fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// Locks the newest version of a row as [`RowLockMode::KeyShare`], whatever the snapshots show. The row is not read, and may be gone
+    /// once the lock is held. False only with [`WaitPolicy::Skip`].
+    fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// Reduces the lock of a row to its [strength](RowLockMode::strength), unless the transaction has written the row. A statement calls
+    /// this when it has locked a row in order to write it, and then leaves it as it is.
+    fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Runs `probe`, which must not write, and releases the locks that it took unless it returns true. Calls do not nest.
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
     /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock would last.
-    fn reserve(&self, request: &Reservation<'_>) -> Result<()>;
+    /// False only with [`WaitPolicy::Skip`].
+    fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool>;
     /// Takes an advisory lock until the transaction ends. False only with [`WaitPolicy::Skip`].
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool>;
     /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with
@@ -373,16 +374,11 @@ pub trait Transaction: Statements + Send + Sync {
     /// other request. Errors as for [`WaitPolicy::Block`].
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()>;
 
-    /// Locks the keys of rows to be inserted, as [`Transaction::lock_key`] does, and returns whether nothing stands at
-    /// any of them now, be it committed or written here. `keys` ascend strictly. After `false` any part of them may be
-    /// locked.
+    /// Claims many keys without waiting, and returns whether all of them are [free](KeyClaim::Free). `keys` ascend strictly. After
+    /// `false` any of them may be claimed, so the caller uses [`Transaction::keep_locks_if`].
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
-        let own = self.is_own_tree(tree);
         for key in keys {
-            if !own {
-                self.lock_key(tree, key)?;
-            }
-            if self.get_latest(tree, key)?.is_some() {
+            if self.claim_key(tree, key, WaitPolicy::Skip)? != KeyClaim::Free {
                 return Ok(false);
             }
         }

@@ -310,14 +310,14 @@ impl Statement {
         self.transaction.record_reads(self.id);
     }
 
-    /// Locks a key (of an existing row or of one to be inserted) until the transaction ends and returns what became of the row since
+    /// Locks the row at a key until the transaction ends and returns what became of the row since
     /// the statement began. Raises 40001 under REPEATABLE READ when another transaction changed it.
     #[inline]
     pub fn lock_row(&self, tree: TreeId, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
         self.transaction.lock_row(self.id, tree, key, mode, wait)
     }
 
-    /// [`Statement::lock_row`] for a name that is no row's key, so the tree need not be read. False if the lock was skipped.
+    /// [`Statement::lock_row`] that does not read the tree, so the name need not be a row's key. False if the lock was skipped.
     pub fn lock_name(&self, tree: TreeId, name: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<bool> {
         self.transaction.lock_name(self.id, tree, name, mode, wait)
     }
@@ -344,7 +344,7 @@ impl Statement {
         self.transaction.mark_cursor(self.id, locks_rows)
     }
 
-    /// Inserts or replaces. The caller holds the row lock, or knows the key to be its own (row ids).
+    /// Inserts or replaces. The caller holds the row lock or the claim of the key, or knows the key to be its own (row ids).
     #[inline]
     pub fn put(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<()> {
         self.transaction.write(self.id, tree, key, Some(value))

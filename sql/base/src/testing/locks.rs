@@ -35,8 +35,12 @@ impl Owner {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LockMode {
     Row(RowLockMode),
+    /// The claim of a key.
+    Claim,
     Table(TableLockMode),
-    Advisory { exclusive: bool },
+    Advisory {
+        exclusive: bool,
+    },
 }
 
 impl LockMode {
@@ -45,21 +49,22 @@ impl LockMode {
             LockMode::Table(mode) => mode,
             LockMode::Row(RowLockMode::KeyShare) => TableLockMode::AccessShare,
             LockMode::Row(RowLockMode::Share) => TableLockMode::RowShare,
-            LockMode::Row(RowLockMode::NoKeyUpdate) | LockMode::Advisory { exclusive: true } => {
-                TableLockMode::Exclusive
-            }
-            LockMode::Row(RowLockMode::Exclusive) => TableLockMode::AccessExclusive,
+            LockMode::Row(RowLockMode::NoKeyUpdate | RowLockMode::Update)
+            | LockMode::Claim
+            | LockMode::Advisory { exclusive: true } => TableLockMode::Exclusive,
+            LockMode::Row(RowLockMode::Exclusive | RowLockMode::Delete) => TableLockMode::AccessExclusive,
             LockMode::Advisory { exclusive: false } => TableLockMode::Share,
         }
     }
 
-    fn conflicts(self, other: LockMode) -> bool {
-        match (self, other) {
-            (LockMode::Row(a), LockMode::Row(b)) => match a.min(b) {
-                RowLockMode::KeyShare => a.max(b) == RowLockMode::Exclusive,
-                RowLockMode::Share => a.max(b) >= RowLockMode::NoKeyUpdate,
-                RowLockMode::NoKeyUpdate | RowLockMode::Exclusive => true,
-            },
+    /// Whether a holder in this mode keeps out a request.
+    fn conflicts(self, requested: LockMode) -> bool {
+        match (self, requested) {
+            (LockMode::Row(_), LockMode::Row(_)) => {
+                table_modes_conflict(self.as_table_mode(), requested.as_table_mode())
+            }
+            (LockMode::Row(held), LockMode::Claim) => held.is_write(),
+            (LockMode::Claim, LockMode::Claim) => true,
             (LockMode::Advisory { exclusive: a }, LockMode::Advisory { exclusive: b }) => a || b,
             (LockMode::Table(a), LockMode::Table(b)) => table_modes_conflict(a, b),
             _ => false,
@@ -196,6 +201,23 @@ impl LockTable {
         if mark == 0 {
             state.held.remove(&owner);
         }
+        drop(state);
+        self.released.notify_all();
+    }
+
+    /// Reduces an owner's lock of a row to its strength.
+    pub(super) fn withdraw_write(&self, owner: Owner, name: &LockName) {
+        let reduce = |mode: &mut LockMode| {
+            if let LockMode::Row(mode) = mode {
+                *mode = mode.strength();
+            }
+        };
+        let mut state = self.state.lock();
+        let State { holders, held, .. } = &mut *state;
+        let of_name = holders.get_mut(name).into_iter().flatten();
+        of_name.filter(|(holder, _)| *holder == owner).for_each(|(_, mode)| reduce(mode));
+        let of_owner = held.get_mut(&owner).into_iter().flatten();
+        of_owner.filter(|(known, _)| known == name).for_each(|(_, mode)| reduce(mode));
         drop(state);
         self.released.notify_all();
     }

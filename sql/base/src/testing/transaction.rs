@@ -15,8 +15,8 @@ use super::memory_store::{CATALOG_TREE, Shared, Writes};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{
-    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode,
-    SavepointId, StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction,
+    AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyClaim, KeyRange, LockedRow,
+    RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction,
     TransactionOptions, WaitPolicy,
 };
 
@@ -144,6 +144,11 @@ impl MemoryTransaction {
         self.state.lock().created.iter().any(|(_, created)| *created == tree)
     }
 
+    fn lock(&self, tree: TreeId, key: &[u8], mode: LockMode, wait: WaitPolicy) -> Result<bool> {
+        let name = LockName::Row(tree, Bytes::copy_from_slice(key));
+        self.shared.locks.acquire(self.owner, name, mode, wait, &self.interrupt)
+    }
+
     fn writable(&self, tree: TreeId) -> Result<()> {
         if self.options().read_only && !tree.is_temporary() {
             let message = "cannot write in a read-only transaction";
@@ -231,8 +236,7 @@ impl Statements for MemoryTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        let name = LockName::Row(tree, Bytes::copy_from_slice(key));
-        if !self.shared.locks.acquire(self.owner, name, LockMode::Row(mode), wait, &self.interrupt)? {
+        if !self.lock(tree, key, LockMode::Row(mode), wait)? {
             return Ok(LockedRow::Skipped);
         }
         let state = self.state.lock();
@@ -374,13 +378,49 @@ impl Transaction for MemoryTransaction {
     }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        let (name, mode) = (LockName::Row(tree, Bytes::copy_from_slice(key)), LockMode::Row(RowLockMode::Exclusive));
-        self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)
+        self.lock(tree, key, LockMode::Row(RowLockMode::Delete), WaitPolicy::Block)?;
+        self.lock(tree, key, LockMode::Claim, WaitPolicy::Block).map(drop)
     }
 
-    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        let (name, mode) = (LockName::Row(tree, Bytes::copy_from_slice(key)), LockMode::Row(RowLockMode::NoKeyUpdate));
-        self.shared.locks.acquire(self.owner, name, mode, WaitPolicy::Block, &self.interrupt).map(drop)
+    fn claim_key(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<KeyClaim> {
+        let mark = self.shared.locks.mark(self.owner);
+        if !self.lock(tree, key, LockMode::Claim, wait)? {
+            return Ok(KeyClaim::Busy);
+        }
+        let Some(value) = self.get_latest(tree, key)? else { return Ok(KeyClaim::Free) };
+        self.shared.locks.release_after(self.owner, mark);
+        Ok(KeyClaim::Taken(value))
+    }
+
+    /// This store has no queues, so it takes two requests. Each further round needs a commit that deletes the row.
+    fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>> {
+        while self.claim_key(tree, key, WaitPolicy::Block)? != KeyClaim::Free {
+            let mark = self.shared.locks.mark(self.owner);
+            self.lock(tree, key, LockMode::Row(mode), WaitPolicy::Block)?;
+            if let Some(row) = self.get_latest(tree, key)? {
+                return Ok(Some(row));
+            }
+            self.shared.locks.release_after(self.owner, mark);
+        }
+        Ok(None)
+    }
+
+    fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
+        let mark = self.shared.locks.mark(self.owner);
+        let is_free = self.lock(tree, key, LockMode::Claim, wait)?;
+        self.shared.locks.release_after(self.owner, mark);
+        Ok(is_free)
+    }
+
+    fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
+        self.lock(tree, key, LockMode::Row(RowLockMode::KeyShare), wait)
+    }
+
+    fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        if self.state.lock().versions(tree, key).is_empty() {
+            self.shared.locks.withdraw_write(self.owner, &LockName::Row(tree, Bytes::copy_from_slice(key)));
+        }
+        Ok(())
     }
 
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
@@ -397,8 +437,8 @@ impl Transaction for MemoryTransaction {
     }
 
     /// This store admits the reservations of one transaction for each tree.
-    fn reserve(&self, request: &crate::store::Reservation<'_>) -> Result<()> {
-        self.lock_key(request.tree, &[])
+    fn reserve(&self, request: &crate::store::Reservation<'_>, wait: WaitPolicy) -> Result<bool> {
+        self.lock(request.tree, &[], LockMode::Claim, wait)
     }
 
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {

@@ -181,15 +181,10 @@ impl HeldChanges {
 }
 
 impl Context {
-    /// Runs `write`, which writes and places the rows of one statement. `has_triggers` tells whether triggers run between them.
+    /// Runs `write`, which writes and places the rows of one statement. `may_be_observed` tells whether a nested statement can run between them.
     #[inline]
-    pub(crate) fn with_ordered_changes(
-        &self,
-        has_triggers: impl FnOnce() -> bool,
-        write: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        let may_hold = self.exec().catalog.captures_changes()
-            && !(self.calls_volatile_routine || self.has_several_writers || has_triggers());
+    pub(crate) fn with_ordered_changes(&self, may_be_observed: bool, write: impl FnOnce() -> Result<()>) -> Result<()> {
+        let may_hold = self.exec().catalog.captures_changes() && !may_be_observed;
         if may_hold {
             self.change_order.replace(ChangeOrder::Free);
         }

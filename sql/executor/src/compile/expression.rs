@@ -131,6 +131,7 @@ impl Compiler {
             let domain = Catalog::of_types(&self.eval).and_then(|types| types.type_of_oid(*oid));
             domain.into_iter().for_each(|domain| self.note_type(domain));
         }
+        self.shape.takes_locks |= function.is_session() && function.name().contains("advisory");
         self.shape.may_change_settings |= function.changes_settings();
         self.shape.may_read_settings |= function.is_session() && function.volatility() == Volatility::Stable;
         if operand::takes_slot(function)

@@ -22,7 +22,7 @@ use super::RowWriter;
 use super::context::Shape;
 use super::expr::CompiledExpr;
 use super::operators::*;
-use crate::table::{ForeignKeyAccess, IndexAccess, TableAccess};
+use crate::table::{IndexAccess, TableAccess};
 
 /// Compiles a statement's plan.
 pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Shape)> {
@@ -500,6 +500,7 @@ impl Compiler {
 
     fn lock_target(&mut self, target: &plan::LockTarget) -> Result<LockTargetCode> {
         self.side_effects += 1;
+        self.shape.takes_locks = true;
         let access = self.access(&target.table);
         let columns: Vec<usize> = target.table.live_columns().map(|(position, _)| position).collect();
         Ok(LockTargetCode {
@@ -509,7 +510,6 @@ impl Compiler {
             key_at: target.key_at,
             mode: target.mode,
             columns,
-            referenced: ForeignKeyAccess::of_links(&target.referenced, &self.eval)?,
             members: target.members.as_ref().map(|members| {
                 super::hierarchy::Members::new(&target.table, members, alluvium_base::store::TableLockMode::RowShare)
             }),

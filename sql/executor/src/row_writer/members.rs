@@ -16,11 +16,11 @@ use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 
-use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
+use super::{Assignments, InsertBuffer, Intent, RowWriter, TargetRow, TargetState};
+use crate::Context;
 use crate::capture::Capture;
 use crate::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
-use crate::table::{ColumnDecoder, LoadFailure, partition_violation};
-use crate::{CompiledExpr, Context};
+use crate::table::{ColumnDecoder, LoadFailure, RowBatch, partition_violation};
 
 /// Memory of the rows that a statement holds back for all partitions together, bytes.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -50,6 +50,8 @@ pub(crate) struct PartitionBuffers {
     buffers: Vec<(InsertBuffer, Vec<u64>)>,
     /// The place of each partition's buffer.
     places: HashMap<Oid, usize>,
+    /// For each row that is in a batch now, in the statement's order, the place of that batch.
+    pending: Vec<usize>,
     /// Memory of the rows that batches have been given.
     bytes: usize,
     rows: u64,
@@ -66,30 +68,51 @@ impl PartitionBuffers {
         self.rows += 1;
         let at = *self.places.entry(member.table().oid).or_insert(self.buffers.len());
         if at == self.buffers.len() {
-            self.buffers.push((member.writer.buffer_or_load(at < MAX_LOADERS, cx), Vec::new()));
+            self.buffers.push((member.writer.buffer_or_load(at < MAX_LOADERS, true, cx), Vec::new()));
+        }
+        // A row that is written at once must not claim its keys before the earlier rows.
+        if matches!(self.buffers[at].0, InsertBuffer::None) {
+            self.flush_batches(cx)?;
         }
         let (buffer, numbers) = &mut self.buffers[at];
         numbers.extend(Some(self.rows).filter(|rows| *rows <= MAX_NUMBERED_ROWS));
         let written = member.writer.insert_proposed(super::ProposedRow(values), buffer, cx);
         written.map_err(|failure| renumbered(failure, numbers))?;
-        if matches!(buffer, InsertBuffer::Batch(_)) {
-            self.bytes += row_bytes(values);
+        let InsertBuffer::Batch(batch) = buffer else { return Ok(()) };
+        self.pending.push(at);
+        self.bytes += row_bytes(values);
+        if batch.is_full() || self.bytes > MAX_BUFFERED_BYTES {
+            self.flush_batches(cx)?;
         }
-        if self.bytes > MAX_BUFFERED_BYTES { self.empty_batches(cx) } else { Ok(()) }
-    }
-
-    /// Writes the rows of all batches, and frees their memory.
-    fn empty_batches(&mut self, cx: &Context) -> Result<(), LoadFailure> {
-        self.bytes = 0;
-        for (buffer, numbers) in &mut self.buffers {
-            if let InsertBuffer::Batch(batch) = buffer {
-                batch.flush_and_shrink(cx.write_context()).map_err(|failure| renumbered(failure, numbers))?;
-            }
+        if self.bytes > MAX_BUFFERED_BYTES {
+            self.bytes = 0;
+            self.batches().for_each(|(_, batch)| batch.shrink());
         }
         Ok(())
     }
 
-    pub(super) fn finish(self, cx: &Context) -> Result<(), LoadFailure> {
+    /// The buffers that are batches, with their places.
+    fn batches(&mut self) -> impl Iterator<Item = (usize, &mut RowBatch)> {
+        self.buffers.iter_mut().enumerate().filter_map(|(at, (buffer, _))| match buffer {
+            InsertBuffer::Batch(batch) => Some((at, &mut **batch)),
+            _ => None,
+        })
+    }
+
+    /// Writes the rows of all batches. They go together, so that their keys are waited for in the statement's order.
+    fn flush_batches(&mut self, cx: &Context) -> Result<(), LoadFailure> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        let pending = std::mem::take(&mut self.pending);
+        let (places, mut batches): (Vec<usize>, Vec<&mut RowBatch>) = self.batches().unzip();
+        let rows = pending.iter().map(|at| places.binary_search(at).expect("a pending row is in a batch"));
+        let flushed = RowBatch::flush_together(&mut batches, rows, cx.write_context());
+        flushed.map_err(|(batch, failure)| renumbered(failure, &self.buffers[places[batch]].1))
+    }
+
+    pub(super) fn finish(mut self, cx: &Context) -> Result<(), LoadFailure> {
+        self.flush_batches(cx)?;
         self.buffers
             .into_iter()
             .try_for_each(|(buffer, numbers)| buffer.finish(cx).map_err(|failure| renumbered(failure, &numbers)))
@@ -116,11 +139,6 @@ impl RowWriter {
     /// [`RowWriter::access`], to be kept.
     pub(crate) fn shared_access(&self) -> &Arc<crate::table::TableAccess> {
         &self.access
-    }
-
-    /// The foreign keys that refer to its rows.
-    pub(crate) fn referenced(&self) -> &[Arc<crate::table::ForeignKeyAccess>] {
-        &self.referenced
     }
 
     fn is_within_bounds(&self, row: &[Datum], cx: &Context) -> Result<bool> {
@@ -214,7 +232,7 @@ impl RowWriter {
         members: &Members,
         decoders: &[ColumnDecoder],
         row: &mut [Datum],
-        mode: RowLockMode,
+        intent: Intent<'_>,
         cx: &Context,
     ) -> Result<TargetState> {
         let (table, locator) = split_member_locator(&row[decoders.len()])?;
@@ -228,8 +246,9 @@ impl RowWriter {
             cx.statement(),
             &mut values,
         )?;
+        let mode = Self::lock_mode_in(&member, &values, intent, cx)?;
         values.push(locator);
-        let mut state = member.writer.lock(&member.decoders, &mut values, mode, cx)?;
+        let mut state = member.writer.lock_stored(&member.decoders, &mut values, mode, intent.action(), cx)?;
         if let (Some(locator), TargetState::Updated(_)) = (values.pop(), &state) {
             row[decoders.len()] = access.member_locator(&locator)?;
             for (decoder, value) in
@@ -244,6 +263,36 @@ impl RowWriter {
         Ok(state)
     }
 
+    /// [`RowWriter::lock_mode`] for a row of a member. A row that leaves its partition is deleted there.
+    fn lock_mode_in(member: &Member, old: &[Datum], intent: Intent<'_>, cx: &Context) -> Result<RowLockMode> {
+        let writer = &member.writer;
+        let Intent::Update(assignments, new) = intent else { return writer.lock_mode(old, intent, cx) };
+        let (assignments, new) = Self::assign_in(member, old, assignments, new)?;
+        let mode = writer.lock_mode(old, Intent::Update(&assignments, &new), cx)?;
+        // With BEFORE triggers, the new values are not known yet.
+        if mode.is_write() && !writer.is_within_bounds(&new, cx)? {
+            return writer.lock_mode(old, Intent::Delete, cx);
+        }
+        Ok(mode)
+    }
+
+    /// The assignments and the new row of an update as a member has them. `old` is the member's row, and `new` that of the named table.
+    fn assign_in(
+        member: &Member,
+        old: &[Datum],
+        assignments: &Assignments,
+        new: &[Datum],
+    ) -> Result<(Assignments, Row)> {
+        let mut values = old.to_vec();
+        let mut assigned = Vec::with_capacity(assignments.values.len());
+        for (column, _) in &assignments.values {
+            let position = member.position(*column)?;
+            values[position].clone_from(&new[*column]);
+            assigned.push(position);
+        }
+        Ok((Assignments::of_columns(&member.writer.access, assigned.into_iter()), values))
+    }
+
     /// The steps of [`RowWriter::update`] after the assignments, for a row of a member. If the row moves, its new locator is added to `new`.
     pub(super) fn update_member(
         &self,
@@ -253,12 +302,8 @@ impl RowWriter {
         new: &mut Row,
         cx: &Context,
     ) -> Result<bool> {
-        let (writer, mut values, mut assigned) = (&member.writer, old.clone(), Vec::new());
-        for (column, _) in &assignments.values {
-            let position = member.position(*column)?;
-            values[position].clone_from(&new[*column]);
-            assigned.push((position, CompiledExpr::Column(position)));
-        }
+        let writer = &member.writer;
+        let (assignments, mut values) = Self::assign_in(&member, &old, assignments, new)?;
         if !writer.before_update(&target, &old, &mut values, cx)? {
             return Ok(false);
         }
@@ -266,7 +311,7 @@ impl RowWriter {
         member.export(&values, new);
         if writer.is_within_bounds(&values, cx)? {
             self.check_policies(&[PolicyCheck::Updated], new, cx)?;
-            writer.replace(target, &old, &Assignments::new(&writer.access, assigned), &values, cx)?;
+            writer.replace(target, &old, &assignments, &values, cx)?;
         } else {
             let Some(members) = self.members().filter(|_| may_move) else { return Err(conflict_moves_row()) };
             self.check_bounds(new, cx)?;
@@ -292,10 +337,7 @@ impl RowWriter {
         cx: &Context,
     ) -> Result<bool> {
         let (writer, tree) = (&from.writer, from.writer.access.tree());
-        cx.statement().lock_key(tree, &target.key)?;
-        if let Some(triggers) = writer.triggers_before(TriggerEvent::Delete)
-            && !writer.before_change(triggers, &target, old, None, cx)?
-        {
+        if !writer.before_delete(&target, old, cx)? {
             return Ok(false);
         }
         if let Some(capture) = writer.change_capture(cx)? {

@@ -9,20 +9,22 @@
 //! compute the new values; everything else that happens to a written row belongs here. For a view, INSTEAD OF triggers take
 //! the place of all steps but the last.
 //!
-//! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, so that shows
-//! only in the time at which a duplicate key is found.
+//! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, and the keys
+//! are waited for in the order of the rows, so that shows only in the time at which a duplicate key is found.
 
 mod cascade_order;
+pub(crate) mod held;
 mod members;
 pub(crate) mod postponed;
 mod read_ahead;
 pub(crate) mod references;
+mod target;
 pub(crate) mod uniqueness;
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_base::store::RowLockMode;
 use alluvium_base::usage::Counter;
 use alluvium_catalog::TriggerEvent;
 use alluvium_catalog::changes::RowAction;
@@ -30,18 +32,17 @@ use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
 use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
 pub(super) use members::MemberRow;
 use members::PartitionBuffers;
 pub(super) use read_ahead::{EarlyValues, WriteForecast};
+pub(super) use target::{Intent, TargetRow, TargetState};
 
 use super::capture::Capture;
 use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::{RowLocators, Triggers};
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ColumnDecoder, ForeignKeyAccess, LoadFailure, Located, OutOfLineValues, RowBatch, TableAccess, TableLoader,
-    check_not_null, decode_columns, row_check_violation, version_of,
+    ForeignKeyAccess, LoadFailure, RowBatch, TableAccess, TableLoader, check_not_null, row_check_violation,
 };
 
 /// A compiled [`ResultRelation`]. Executions share it.
@@ -73,27 +74,6 @@ impl<'a> ProposedRow<'a> {
     }
 }
 
-/// The stored row that an update or a deletion replaces. The transaction holds its lock.
-pub(super) struct TargetRow {
-    pub(super) key: Bytes,
-    pub(super) version: RowVersion,
-    pub(super) out_of_line: OutOfLineValues,
-    /// Present if it is stored in a descendant.
-    pub(super) member: Option<Box<MemberRow>>,
-}
-
-/// Result of [`RowWriter::lock`].
-pub(super) enum TargetState {
-    /// The row is as the statement read it.
-    Unchanged(TargetRow),
-    /// Another transaction has updated the row. The input row now has the new values, and its conditions must be tested again.
-    Updated(TargetRow),
-    /// Another transaction has deleted the row.
-    Deleted,
-    /// This statement has already written the row.
-    AlreadyWritten,
-}
-
 /// A compiled SET list.
 pub(crate) struct Assignments {
     values: Vec<(usize, CompiledExpr)>,
@@ -111,10 +91,14 @@ impl Assignments {
         assignments
     }
 
-    /// The lock that ON CONFLICT DO UPDATE takes before it knows the new values.
-    pub(crate) fn upsert_lock(&self) -> RowLockMode {
-        let assigns_key = self.values.iter().any(|(column, _)| self.keys.contains(column));
-        if assigns_key { RowLockMode::Exclusive } else { RowLockMode::NoKeyUpdate }
+    /// The assignments of some columns whose values have been computed.
+    fn of_columns(access: &TableAccess, columns: impl Iterator<Item = usize>) -> Self {
+        Self::new(access, columns.map(|column| (column, CompiledExpr::Column(column))).collect())
+    }
+
+    /// Whether a column of a unique key is assigned, whatever its value.
+    fn assigns_key(&self) -> bool {
+        self.values.iter().any(|(column, _)| self.keys.contains(column))
     }
 
     /// Whether a column is assigned or generated anew.
@@ -233,24 +217,31 @@ impl RowWriter {
         if self.members().is_some_and(Members::have_triggers) {
             return InsertBuffer::None;
         }
-        cx.batch_references();
+        // Rows that are held back would claim their keys after the locks that later rows take.
+        if cx.takes_locks {
+            return InsertBuffer::None;
+        }
         match self.members() {
             Some(_) => InsertBuffer::Partitions(Box::default()),
-            None => self.buffer_or_load(true, cx),
+            None => self.buffer_or_load(true, false, cx),
         }
     }
 
-    fn buffer_or_load(&self, may_load: bool, cx: &Context) -> InsertBuffer {
-        // A row may refer to an earlier one, which must then be in the table.
-        if self.references.iter().any(|reference| reference.parent().oid == self.access.table().oid) {
-            return InsertBuffer::None;
-        }
+    /// `has_siblings`: the statement has buffers for other partitions, too.
+    fn buffer_or_load(&self, may_load: bool, has_siblings: bool, cx: &Context) -> InsertBuffer {
         let (memory, work_mem_bytes) = (&cx.exec().operator_memory, cx.exec().work_mem_bytes);
         let load = || TableLoader::begin(&self.access, cx.statement(), memory, work_mem_bytes, cx.spill_space());
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
-            None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access))),
+            None if self.waits_for_exclusion_and_key() => InsertBuffer::None,
+            None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access, has_siblings))),
         }
+    }
+
+    /// Whether a new row may wait both for an exclusion constraint and for a unique key. A batch would change the order of these waits.
+    fn waits_for_exclusion_and_key(&self) -> bool {
+        let indexes = &self.access.table().indexes;
+        indexes.iter().any(|index| index.is_exclusion()) && self.access.unique_keys().next().is_some()
     }
 
     /// Inserts a row, whose generated columns are filled in. The failure may be that of an earlier row in `buffer`.
@@ -320,67 +311,21 @@ impl RowWriter {
         self.check(&self.check_options, row, cx)
     }
 
-    /// Locks the stored row behind an input row, which begins with the columns that `decoders` read and the row's locator.
-    /// 27000 if a nested statement has written the row.
+    /// Computes the new columns of an update. `input` begins with the old columns; the assignments read it. As in PostgreSQL, this
+    /// precedes the lock of the row, whose mode depends on the result, and is repeated if the row has changed by then.
     #[inline]
-    pub(super) fn lock(
-        &self,
-        decoders: &[ColumnDecoder],
-        row: &mut [Datum],
-        mode: RowLockMode,
-        cx: &Context,
-    ) -> Result<TargetState> {
-        if self.is_view {
-            return Ok(TargetState::Unchanged(TargetRow {
-                key: Bytes::new(),
-                version: RowVersion::FROZEN,
-                out_of_line: OutOfLineValues::default(),
-                member: None,
-            }));
+    pub(super) fn assign(&self, input: &[Datum], assignments: &Assignments, new: &mut Row, cx: &Context) -> Result<()> {
+        let old = &input[..self.access.table().columns.len()];
+        self.check_policies(&[PolicyCheck::Conflicting, PolicyCheck::MergeUpdate], old, cx)?;
+        new.clear();
+        new.extend_from_slice(old);
+        for (column, code) in &assignments.values {
+            new[*column] = code.eval(input, cx)?;
         }
-        if let Some(members) = self.members() {
-            return Self::lock_member(members, decoders, row, mode, cx);
-        }
-        let (access, statement) = (&*self.access, cx.statement());
-        let Located { mut key, version, has_out_of_line: is_long } = access.locate(&row[decoders.len()])?;
-        Ok(match statement.follow_row(access.tree(), &mut key, version.origin, mode, WaitPolicy::Block)? {
-            LockedRow::Unchanged if is_long => {
-                let bytes = statement.get(access.tree(), &key)?;
-                let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
-                TargetState::Unchanged(TargetRow {
-                    key,
-                    version,
-                    out_of_line: access.codec().out_of_line(&bytes)?,
-                    member: None,
-                })
-            }
-            LockedRow::Unchanged => TargetState::Unchanged(TargetRow {
-                key,
-                version,
-                out_of_line: OutOfLineValues::default(),
-                member: None,
-            }),
-            LockedRow::Changed(bytes) => {
-                let version = version_of(&bytes)?;
-                let mut latest = Row::new();
-                decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
-                row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
-                row[decoders.len()] = access.locator(&key, version, is_long);
-                TargetState::Updated(TargetRow {
-                    key,
-                    version,
-                    out_of_line: access.codec().out_of_line(&bytes)?,
-                    member: None,
-                })
-            }
-            LockedRow::Deleted => TargetState::Deleted,
-            LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
-            LockedRow::WrittenByLaterStatement => return Err(already_modified(mode)),
-            LockedRow::Skipped => return Err(SqlError::internal("a blocking lock request was skipped")),
-        })
+        Ok(())
     }
 
-    /// Updates a row and leaves its new columns in `new`. `input` begins with the old columns; the assignments read it.
+    /// Updates a row to the columns that [`RowWriter::assign`] has computed from `input`, and leaves the written ones in `new`.
     /// False if a trigger has skipped the row. It must run within [`Context::with_postponed_rows`].
     pub(super) fn update(
         &self,
@@ -392,15 +337,8 @@ impl RowWriter {
     ) -> Result<bool> {
         let access = &*self.access;
         let old = &input[..access.table().columns.len()];
-        self.check_policies(&[PolicyCheck::Conflicting, PolicyCheck::MergeUpdate], old, cx)?;
-        new.clear();
-        new.extend_from_slice(old);
-        for (column, code) in &assignments.values {
-            new[*column] = code.eval(input, cx)?;
-        }
         if cx.calls_volatile_routine {
-            let writer = target.member.as_ref().map_or(self, |stored| &stored.member.writer);
-            writer.require_unwritten(&target, RowLockMode::NoKeyUpdate, cx)?;
+            self.storing(&target).require_unwritten(&target, RowAction::Update, cx)?;
         }
         if let Some(member) = target.member.take() {
             return self.update_member(target, *member, assignments, new, cx);
@@ -457,9 +395,11 @@ impl RowWriter {
         let in_views =
             self.with_whole_row(&target, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
         let differs = |column: &usize| !old[*column].is_identical(&new[*column]);
-        if assignments.keys.iter().any(differs) || triggers.is_some() && access.unique_columns().iter().any(differs) {
-            // A change of a key conflicts with FOR KEY SHARE.
-            cx.statement().lock_key(access.tree(), &target.key)?;
+        let changes_key =
+            assignments.keys.iter().any(differs) || triggers.is_some() && access.unique_columns().iter().any(differs);
+        self.raise_lock(&target, if changes_key { RowLockMode::Delete } else { RowLockMode::Update }, cx)?;
+        if self.hold_if_blocked(&target, old, assignments, new, cx)? {
+            return in_views.map(|()| true);
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
@@ -493,9 +433,7 @@ impl RowWriter {
         if let Some(stored) = target.member.take() {
             return self.delete_member(target, &stored, old, cx);
         }
-        if let Some(triggers) = self.triggers_before(TriggerEvent::Delete)
-            && !self.before_change(triggers, &target, old, None, cx)?
-        {
+        if !self.before_delete(&target, old, cx)? {
             return Ok(false);
         }
         if !self.is_view {
@@ -512,6 +450,19 @@ impl RowWriter {
         self.after_row(TriggerEvent::Delete, Some(old), None, || self.old_locator(&target.key, target.version), cx)
             .map(|()| true)
     }
+
+    /// Runs the triggers before a deletion, and then locks the row for it. False if one of them skips the row.
+    #[inline]
+    fn before_delete(&self, target: &TargetRow, old: &[Datum], cx: &Context) -> Result<bool> {
+        if let Some(triggers) = self.triggers_before(TriggerEvent::Delete) {
+            self.raise_lock(target, RowLockMode::Exclusive, cx)?;
+            if !self.before_change(triggers, target, old, None, cx)? {
+                return Ok(false);
+            }
+        }
+        self.raise_lock(target, RowLockMode::Delete, cx).map(|()| true)
+    }
+
     /// Runs the triggers before an update, or before a deletion without `new`. 27000 if they have written the row themselves.
     fn before_change(
         &self,
@@ -521,23 +472,14 @@ impl RowWriter {
         new: Option<&mut [Datum]>,
         cx: &Context,
     ) -> Result<bool> {
-        let (event, mode) = match new {
-            Some(_) => (TriggerEvent::Update, RowLockMode::NoKeyUpdate),
-            None => (TriggerEvent::Delete, RowLockMode::Exclusive),
+        let (event, action) = match new {
+            Some(_) => (TriggerEvent::Update, RowAction::Update),
+            None => (TriggerEvent::Delete, RowAction::Delete),
         };
         if !triggers.before_row(event, Some(old), new, &self.old_locator(&target.key, target.version), cx)? {
-            return Ok(false);
+            return self.pass_over(target, cx).map(|()| false);
         }
-        self.require_unwritten(target, mode, cx).map(|()| true)
-    }
-
-    /// 27000 if a nested statement has written the row since it was locked.
-    fn require_unwritten(&self, target: &TargetRow, mode: RowLockMode, cx: &Context) -> Result<()> {
-        let locked = || cx.statement().lock_row(self.access.tree(), &target.key, mode, WaitPolicy::Block);
-        if !self.is_view && locked()? == LockedRow::WrittenByLaterStatement {
-            return Err(already_modified(mode));
-        }
-        Ok(())
+        self.require_unwritten(target, action, cx).map(|()| true)
     }
 
     /// The locators of a change whose new row, if any, is not stored.
@@ -584,7 +526,7 @@ impl RowWriter {
         Ok(())
     }
 
-    /// Looks up the references of a written row, and records what is left for the end of the statement.
+    /// Records the keys of a written row that are checked at the end of the statement.
     #[inline]
     fn record_keys(&self, old: Option<&[Datum]>, new: &[Datum], cx: &Context) -> Result<()> {
         cx.refer(&self.references, old, new)?;
@@ -621,13 +563,4 @@ impl RowWriter {
         }
         Ok(whole)
     }
-}
-
-/// 27000 for a row that a nested statement has written. `mode` is the lock of the update or deletion that has met it.
-#[cold]
-fn already_modified(mode: RowLockMode) -> SqlError {
-    let action = if mode == RowLockMode::Exclusive { "deleted" } else { "updated" };
-    let message = format!("tuple to be {action} was already modified by an operation triggered by the current command");
-    SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message)
-        .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }

@@ -2,7 +2,8 @@
 //!
 //! In `UPDATE t SET id = id + 1`, a row may need a key that a later row gives up. Such a row leaves the table and its indexes, which
 //! frees its own keys, and returns when the statement has changed all its rows. Only a key that is still taken then is a duplicate, so
-//! the order of the rows does not matter. AFTER triggers and the checks of foreign keys come later.
+//! the order of the rows does not matter. AFTER triggers and the checks of foreign keys come later. Where a nested statement could run in
+//! between, the update is [held](super::held) first.
 
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
+use super::RowWriter;
+use super::held::Holding;
 use crate::Context;
 use crate::capture::Capture;
 use crate::spill::{RowBuffer, RowPosition};
@@ -48,7 +51,7 @@ impl PostponedRows {
                 _ => {}
             }
             if let Datum::Bytea(interim) = interim {
-                cx.statement().note_move(access.tree(), interim, key);
+                access.note_move(cx.write_context(), interim, key)?;
             }
         }
         Ok(())
@@ -56,17 +59,30 @@ impl PostponedRows {
 }
 
 impl Context {
-    /// Runs `update`, and then writes the rows that it has postponed. 23505 for a duplicate key.
+    /// Runs `update`, and then writes the rows that it has postponed. 23505 for a duplicate key. `writer` is the statement's, and
+    /// `may_be_observed` tells whether a nested statement can run between its rows.
     #[inline]
-    pub(crate) fn with_postponed_rows<T>(&self, update: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn with_postponed_rows<T>(
+        &self,
+        writer: &RowWriter,
+        may_be_observed: bool,
+        update: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         // A query of WITH may run in the middle of another.
-        let outer = self.postponed.take();
-        let outcome = update();
-        let Some(rows) = self.postponed.replace(outer) else { return outcome };
+        let outer_rows = self.postponed.take();
+        let outer_holding = self.holding.replace(if may_be_observed { Holding::On } else { Holding::Off });
+        let mut outcome = update();
         // A duplicate key is reported before the check option of a view.
-        if outcome.as_ref().is_err_and(|error| error.state() != SqlState::WITH_CHECK_OPTION_VIOLATION) {
-            return outcome;
+        let has_failed = |outcome: &Result<T>| {
+            outcome.as_ref().is_err_and(|error| error.state() != SqlState::WITH_CHECK_OPTION_VIOLATION)
+        };
+        if let Holding::Updates(held) = self.holding.take()
+            && !has_failed(&outcome)
+        {
+            outcome = held.write(writer, self).and(outcome);
         }
+        self.holding.replace(outer_holding);
+        let Some(rows) = self.postponed.replace(outer_rows).filter(|_| !has_failed(&outcome)) else { return outcome };
         rows.place(self)?;
         outcome.and_then(|value| self.order_cascades().map(|()| value))
     }

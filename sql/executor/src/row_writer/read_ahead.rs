@@ -1,4 +1,4 @@
-//! Read-ahead of writes: the unique keys that coming rows will claim, and the keys that they will refer to.
+//! Read-ahead of writes: the unique keys that coming rows will claim.
 
 use std::sync::Arc;
 
@@ -39,10 +39,9 @@ impl RowWriter {
     /// Whether an update of these columns may look up a key.
     pub(crate) fn update_reads_keys(&self, assigned: impl Fn(usize) -> bool) -> bool {
         let mut computed = self.access.indexes().iter().map(|index| index.index()).filter(|index| !index.is_plain());
-        let referring = self.references.iter().flat_map(|reference| reference.constraint().columns.iter().copied());
         let deferrable = self.access.deferrable().iter().flat_map(|at| self.access.indexes()[*at].columns());
-        let keys = self.access.unique_columns().into_iter().chain(deferrable.map(|key| key.column));
-        keys.chain(referring).any(assigned) || computed.any(|index| index.unique)
+        let mut keys = self.access.unique_columns().into_iter().chain(deferrable.map(|key| key.column));
+        keys.any(assigned) || computed.any(|index| index.unique)
     }
 
     /// Loads the pages that the checks of the rows for `inputs` will read. An error in a row is left to its write.
@@ -151,7 +150,7 @@ impl RowWriter {
         })
     }
 
-    /// Adds the unique and the referenced keys of a new row, except those that it had before.
+    /// Adds the unique keys of a new row, except those that it had before.
     fn add_keys(&self, old: Option<&[Datum]>, new: &[Datum], keys: &mut KeyBatch, cx: &Context) -> Result<()> {
         let deferrable =
             self.access.deferrable().iter().filter(|at| !self.access.indexes()[**at].index().is_exclusion());
@@ -159,12 +158,6 @@ impl RowWriter {
             let Some(key) = self.unique_key_of(unique, new, cx)? else { continue };
             if old.map(|old| self.unique_key_of(unique, old, cx)).transpose()?.flatten().as_ref() != Some(&key) {
                 keys.push(self.access.unique_tree(unique), &key);
-            }
-        }
-        for reference in &self.references {
-            let wanted = reference.wanted(new, cx.eval())?;
-            if old.map(|old| reference.wanted(old, cx.eval())).transpose()?.as_ref() != Some(&wanted) {
-                cx.add_referenced_key(reference, &wanted, new, keys)?;
             }
         }
         Ok(())

@@ -1,61 +1,47 @@
-//! Foreign key state of one execution: references not yet found, and referenced keys that it deleted or changed.
+//! Foreign key state of one execution: the references that it has written, and the referenced keys that it has deleted or changed.
 //!
-//! A new reference is looked up at once. One that is not found is kept and looked up again when the statement has done
-//! all its work, since a later row of the same statement may be what it refers to. A deleted key is locked and
-//! recorded, and the rows that refer to it are left to the [`StatementRunner`](crate::StatementRunner). So is the key
-//! that a reference of a deferrable constraint did not find: it may still come before the commit.
-//!
-//! A statement that only inserts cannot remove a referenced key. Once it has missed a page, it gathers its references
-//! and looks them up together.
+//! As in PostgreSQL, a new reference is checked when the statement has written all its rows, and the referenced row is not locked before
+//! that. The references of a deferrable constraint are left to the [`StatementRunner`](crate::StatementRunner), which knows when they
+//! are due. So are the rows that refer to a deleted key.
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Direction, KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
+use alluvium_base::store::{Direction, KeyBatch, Store, TableLockMode, Transaction};
 use alluvium_base::usage::AccessPath;
 use alluvium_catalog::{ForeignKeyAction, Oid};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
 
 use super::cascade_order::{KeyChange, in_cascade_order};
 use crate::read_ahead::{RowLoader, Window};
 use crate::spill::{RowBuffer, RowCursor, RowPosition};
-use crate::table::{ForeignKeyAccess, KeyPlace, RunContext, TableAccess, Wanted};
-use crate::{AfterTriggers, Context, ExecContext};
+use crate::table::{ForeignKeyAccess, KeyPlace, RunContext, TableAccess, Wanted, WrittenKey};
+use crate::{AfterTriggers, Context};
 
-/// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
+/// The number of keys of one constraint that a statement remembers, so that it checks each of them only once.
 const MAX_REMEMBERED: usize = 10_000;
 
 /// The state of an execution.
 #[derive(Default)]
 pub(crate) struct References {
-    /// The keys of each constraint that are known to exist, and the paths on which they were found.
-    found: RefCell<HashMap<Oid, HashMap<Vec<u8>, AccessPath>>>,
-    open: RefCell<Option<Kept>>,
-    gathered: RefCell<Option<Box<Gathered>>>,
+    /// The values of the referencing columns of each reference that has yet to be checked.
+    unchecked: RefCell<Option<Kept>>,
+    /// For each constraint, some keys of those references, each with the number of further rows that refer to it.
+    repetitions: RefCell<HashMap<Oid, HashMap<Vec<u8>, u64>>>,
+    has_called_trigger: Cell<bool>,
     taken: RefCell<Option<Kept>>,
-    /// Keys of deferrable unique constraints that were written: the index' OID, and the key.
+    /// The [`WrittenKey`]s.
     unique: RefCell<Option<RowBuffer>>,
     pub(crate) triggers: RefCell<Option<Box<AfterTriggers>>>,
 }
 
-impl References {
-    pub(crate) fn keep_unique(&self, key: Row, exec: &ExecContext) -> Result<()> {
-        let new = || RowBuffer::new(exec.work_mem_bytes, &exec.spill_space);
-        self.unique.borrow_mut().get_or_insert_with(new).push(key)
-    }
-}
-
-/// References that are looked up together. Of their rows only the referring columns are kept.
-struct Gathered {
-    window: Window,
-    /// The size of the batch being gathered.
-    wanted: usize,
-    references: Vec<(Arc<ForeignKeyAccess>, Wanted, Row)>,
+/// A written key in the form in which it is kept.
+fn row_of(WrittenKey { index, key, is_reserved }: WrittenKey) -> Row {
+    vec![Datum::Oid(index), Datum::Bytea(key), Datum::Bool(is_reserved)]
 }
 
 /// Rows set aside, each with its constraint.
@@ -70,19 +56,19 @@ impl Kept {
         Self { constraints: Vec::new(), rows: RowBuffer::new(limit, space) }
     }
 
-    /// `missing` is given back by [`Kept::next`].
+    /// `is_new_reference` is given back by [`Kept::next`].
     fn push(
         &mut self,
         constraint: &Arc<ForeignKeyAccess>,
-        missing: bool,
+        is_new_reference: bool,
         values: impl Iterator<Item = Datum>,
     ) -> Result<()> {
-        let known = self.constraints.iter().position(|known| Arc::ptr_eq(known, constraint));
+        let known = self.constraints.iter().rposition(|known| known.is_same(constraint));
         let number = known.unwrap_or_else(|| {
             self.constraints.push(Arc::clone(constraint));
             self.constraints.len() - 1
         });
-        let head = [Datum::Int8(number as i64), Datum::Bool(missing)];
+        let head = [Datum::Int8(number as i64), Datum::Bool(is_new_reference)];
         self.rows.push(head.into_iter().chain(values).collect())
     }
 
@@ -99,21 +85,30 @@ impl Kept {
         Ok(if old == new { None } else { old.map(|old| (old, new)) })
     }
 
+    /// The next of the unchecked references, with a row of the referencing table that has only the referencing columns.
+    fn next_reference(&self, position: &mut RowPosition) -> Result<Option<(Arc<ForeignKeyAccess>, Row)>> {
+        let mut values = Row::new();
+        let Some((reference, _)) = self.next(position, &mut values)? else { return Ok(None) };
+        let mut row = vec![Datum::Null; reference.child().columns.len()];
+        reference.constraint().columns.iter().zip(values).for_each(|(column, value)| row[*column] = value);
+        Ok(Some((reference, row)))
+    }
+
     fn next(&self, position: &mut RowPosition, row: &mut Row) -> Result<Option<(Arc<ForeignKeyAccess>, bool)>> {
         if !position.next(&self.rows, row)? {
             return Ok(None);
         }
         let values = row.split_off(2);
         match std::mem::replace(row, values).as_slice() {
-            [Datum::Int8(number), Datum::Bool(missing)] => {
-                Ok(self.constraints.get(*number as usize).map(|constraint| (Arc::clone(constraint), *missing)))
+            [Datum::Int8(number), Datum::Bool(is_new_reference)] => {
+                Ok(self.constraints.get(*number as usize).map(|constraint| (Arc::clone(constraint), *is_new_reference)))
             }
             other => Err(SqlError::internal(format!("a key of a foreign key begins with {other:?}"))),
         }
     }
 }
 
-/// A statement's pending checks: referenced keys that it removed or did not find, in order, and possible duplicates in
+/// A statement's pending checks: referenced keys that it removed or referred to, in order, and possible duplicates in
 /// deferrable unique constraints. Its AFTER triggers come with them.
 pub struct DeletedKeys {
     kept: Kept,
@@ -123,12 +118,19 @@ pub struct DeletedKeys {
     triggers: Option<Box<AfterTriggers>>,
 }
 
-/// A referenced key that was taken away, or not found.
+/// The number of checks in [`DeletedKeys`] at one time.
+#[derive(Clone, Copy, Default)]
+pub struct KeysMark {
+    referenced: usize,
+    unique: usize,
+}
+
+/// A referenced key that was taken away, or that a written row refers to.
 pub struct TakenKey {
     /// Between which tables.
     pub constraint: Arc<ForeignKeyAccess>,
-    /// It was not there when a row was written that refers to it.
-    pub missing: bool,
+    /// Whether a row was written that refers to the key. Otherwise the key was taken away.
+    pub is_new_reference: bool,
     /// Values of the referenced columns, in the constraint's order.
     pub old: Row,
     /// Their values after an UPDATE; `None`: the row was deleted.
@@ -153,31 +155,45 @@ impl DeletedKeys {
         self.kept.rows.len() == 0 && self.unique.len() == 0
     }
 
-    /// The next key of a unique constraint, with the OID of its index.
-    pub fn next_unique(&mut self) -> Result<Option<(Oid, Bytes)>> {
+    /// The next key of a unique constraint.
+    pub fn next_unique(&mut self) -> Result<Option<WrittenKey>> {
         Self::unique_at(&self.unique, &mut self.unique_position)
     }
 
     /// The next `count` results of [`DeletedKeys::next_unique`], which stay in place.
-    pub fn coming_unique(&self, count: usize) -> Result<Vec<(Oid, Bytes)>> {
+    pub fn coming_unique(&self, count: usize) -> Result<Vec<WrittenKey>> {
         let mut position = self.unique_position.fork();
         std::iter::from_fn(|| Self::unique_at(&self.unique, &mut position).transpose()).take(count).collect()
     }
 
-    fn unique_at(keys: &RowBuffer, position: &mut RowPosition) -> Result<Option<(Oid, Bytes)>> {
+    fn unique_at(keys: &RowBuffer, position: &mut RowPosition) -> Result<Option<WrittenKey>> {
         let mut row = Row::new();
         if !position.next(keys, &mut row)? {
             return Ok(None);
         }
         match row.as_slice() {
-            [Datum::Oid(index), Datum::Bytea(key)] => Ok(Some((*index, key.clone()))),
+            [Datum::Oid(index), Datum::Bytea(key), Datum::Bool(is_reserved)] => {
+                Ok(Some(WrittenKey { index: *index, key: key.clone(), is_reserved: *is_reserved }))
+            }
             other => Err(SqlError::internal(format!("a key of a unique constraint is {other:?}"))),
         }
     }
 
     /// Adds a key of a unique constraint.
-    pub fn push_unique(&mut self, index: Oid, key: Bytes) -> Result<()> {
-        self.unique.push(vec![Datum::Oid(index), Datum::Bytea(key)])
+    pub fn push_unique(&mut self, key: WrittenKey) -> Result<()> {
+        self.unique.push(row_of(key))
+    }
+
+    /// A position for [`DeletedKeys::truncate`].
+    pub fn mark(&self) -> KeysMark {
+        KeysMark { referenced: self.kept.rows.len(), unique: self.unique.len() }
+    }
+
+    /// Forgets the keys that were added after a mark, and goes back to the first one.
+    pub fn truncate(&mut self, mark: KeysMark) {
+        self.kept.rows.truncate(mark.referenced);
+        self.unique.truncate(mark.unique);
+        self.rewind();
     }
 
     /// Goes back to the first one.
@@ -188,16 +204,18 @@ impl DeletedKeys {
 
     /// Adds one.
     pub fn push(&mut self, key: TakenKey) -> Result<()> {
-        self.kept.push(&key.constraint, key.missing, key.old.into_iter().chain(key.new.into_iter().flatten()))
+        self.kept.push(&key.constraint, key.is_new_reference, key.old.into_iter().chain(key.new.into_iter().flatten()))
     }
 
     /// The next one.
     pub fn next_key(&mut self) -> Result<Option<TakenKey>> {
         let mut row = Row::new();
-        let Some((constraint, missing)) = self.kept.next(&mut self.position, &mut row)? else { return Ok(None) };
+        let Some((constraint, is_new_reference)) = self.kept.next(&mut self.position, &mut row)? else {
+            return Ok(None);
+        };
         let width = constraint.constraint().parent_columns.len();
         let new = row.split_off(width);
-        Ok(Some(TakenKey { constraint, missing, old: row, new: (!new.is_empty()).then_some(new) }))
+        Ok(Some(TakenKey { constraint, is_new_reference, old: row, new: (!new.is_empty()).then_some(new) }))
     }
 
     /// To be called before each [`DeletedKeys::next_key`] that is acted on: loads the rows that refer to the coming keys.
@@ -212,10 +230,10 @@ impl DeletedKeys {
         let (mut position, mut coming) = (self.position.fork(), Vec::new());
         let mut row = Row::new();
         while coming.len() < wanted
-            && let Some((constraint, missing)) = self.kept.next(&mut position, &mut row)?
+            && let Some((constraint, is_new_reference)) = self.kept.next(&mut position, &mut row)?
         {
             row.truncate(constraint.constraint().parent_columns.len());
-            coming.push((constraint, missing, std::mem::take(&mut row)));
+            coming.push((constraint, is_new_reference, std::mem::take(&mut row)));
         }
         if coming.len() < 2 {
             return Ok(());
@@ -224,7 +242,7 @@ impl DeletedKeys {
         let mut parents = KeyBatch::default();
         for constraint in &self.kept.constraints {
             let keys = || coming.iter().enumerate().filter(|(_, (of, ..))| Arc::ptr_eq(of, constraint));
-            // A key that was missing has usually been inserted since, and then needs no search for references.
+            // The key of a new reference usually exists, and then needs no search for references.
             keys().filter(|(_, key)| key.1).for_each(|(_, key)| constraint.add_key(&key.2, &mut parents));
             let keys = || keys().filter(|(_, key)| !key.1);
             let access = TableAccess::new(constraint.child(), eval);
@@ -248,8 +266,8 @@ impl DeletedKeys {
         while let Some(key) = other.next_key()? {
             self.push(key)?;
         }
-        while let Some((index, key)) = other.next_unique()? {
-            self.push_unique(index, key)?;
+        while let Some(key) = other.next_unique()? {
+            self.push_unique(key)?;
         }
         Ok(())
     }
@@ -273,79 +291,41 @@ impl Context {
             {
                 continue;
             }
-            if !self.gathers() {
-                self.look_up(reference, &wanted, row)?;
+            if let Wanted::Key(key) = wanted
+                && self.is_repeated(reference, key)
+            {
                 continue;
             }
-            let mut referring = vec![Datum::Null; row.len()];
-            reference.constraint().columns.iter().for_each(|column| referring[*column].clone_from(&row[*column]));
-            let is_full = self.references.gathered.borrow_mut().as_mut().is_some_and(|gathered| {
-                gathered.references.push((Arc::clone(reference), wanted, referring));
-                gathered.references.len() >= gathered.wanted
-            });
-            if is_full {
-                self.look_up_gathered()?;
-            }
+            let values = reference.constraint().columns.iter().map(|column| row[*column].clone());
+            let mut unchecked = self.references.unchecked.borrow_mut();
+            unchecked.get_or_insert_with(|| Kept::new(self)).push(reference, true, values)?;
         }
         Ok(())
     }
 
-    /// Lets references be looked up in batches, for a statement that inserts and runs neither triggers nor volatile routines.
-    pub(crate) fn batch_references(&self) {
-        if !self.has_several_writers {
-            let gathered = Gathered { window: Window::new(false), wanted: 0, references: Vec::new() };
-            self.references.gathered.replace(Some(Box::new(gathered)));
+    /// Counts a reference, and returns whether an earlier one to the same key is known.
+    fn is_repeated(&self, reference: &ForeignKeyAccess, key: Vec<u8>) -> bool {
+        let mut repetitions = self.references.repetitions.borrow_mut();
+        let repetitions = repetitions.entry(reference.constraint().oid).or_default();
+        if let Some(count) = repetitions.get_mut(&key) {
+            *count += 1;
+            return true;
         }
+        if repetitions.len() < MAX_REMEMBERED {
+            repetitions.insert(key, 0);
+        }
+        false
     }
 
-    /// Whether the next reference joins a batch.
-    fn gathers(&self) -> bool {
-        let mut gathered = self.references.gathered.borrow_mut();
-        let Some(gathered) = gathered.as_mut() else { return false };
-        if gathered.references.is_empty() {
-            gathered.wanted = gathered.window.advance(&*self.exec().store).unwrap_or(0);
-        }
-        gathered.wanted > 0
+    /// Keeps a key of a deferrable unique constraint or of an exclusion constraint for its check.
+    pub(super) fn keep_unique(&self, key: WrittenKey) -> Result<()> {
+        let new = || RowBuffer::new(self.exec().work_mem_bytes, self.spill_space());
+        self.references.unique.borrow_mut().get_or_insert_with(new).push(row_of(key))
     }
 
-    fn look_up_gathered(&self) -> Result<()> {
-        let taken =
-            self.references.gathered.borrow_mut().as_mut().map(|gathered| std::mem::take(&mut gathered.references));
-        let Some(references) = taken else { return Ok(()) };
-        let mut keys = KeyBatch::default();
-        for (reference, wanted, row) in &references {
-            self.add_referenced_key(reference, wanted, row, &mut keys)?;
-        }
-        self.statement().load(&keys)?;
-        references.iter().try_for_each(|(reference, wanted, row)| self.look_up(reference, wanted, row))
-    }
-
-    /// Adds the key that a row refers to.
-    pub(crate) fn add_referenced_key(
-        &self,
-        reference: &ForeignKeyAccess,
-        wanted: &Wanted,
-        row: &[Datum],
-        keys: &mut KeyBatch,
-    ) -> Result<()> {
-        if let Wanted::Key(key) = wanted {
-            self.place(reference, key, row)?.add_to(keys);
-        }
-        Ok(())
-    }
-
-    /// Looks up a reference, and keeps it for the end of the statement if it is not found.
-    fn look_up(&self, reference: &Arc<ForeignKeyAccess>, wanted: &Wanted, row: &[Datum]) -> Result<()> {
-        if self.finds(reference, wanted, row)? {
-            return Ok(());
-        }
-        let mut open = self.references.open.borrow_mut();
-        open.get_or_insert_with(|| Kept::new(self)).push(reference, true, row.iter().cloned())
-    }
-
-    /// Forgets which referenced keys exist: a nested statement may have deleted some.
-    pub(crate) fn forget_found_keys(&self) {
-        self.references.found.borrow_mut().values_mut().for_each(HashMap::clear);
+    /// Notes that a trigger has run. Its statements may have changed or deleted rows that this one has written.
+    pub(crate) fn note_trigger_call(&self) {
+        self.references.has_called_trigger.set(true);
     }
 
     /// The queue of AFTER triggers.
@@ -354,25 +334,17 @@ impl Context {
         RefMut::map(self.references.triggers.borrow_mut(), |queue| &mut **queue.get_or_insert_with(new))
     }
 
-    /// Locks the referenced key and returns whether it exists.
-    fn finds(&self, reference: &ForeignKeyAccess, wanted: &Wanted, row: &[Datum]) -> Result<bool> {
-        let Wanted::Key(key) = wanted else { return Ok(*wanted == Wanted::Nothing) };
-        let mut found = self.references.found.borrow_mut();
-        let found = found.entry(reference.constraint().oid).or_default();
-        if let Some(path) = found.get(key) {
-            self.tally.count_lookup(*path, true);
-            return Ok(true);
-        }
-        reference.lock(self.write_context(), key, RowLockMode::Share, WaitPolicy::Block)?;
-        let path = match reference.constraint().has_period {
+    /// Locks the row that a row refers to by a key, and returns whether it exists.
+    fn finds(&self, reference: &ForeignKeyAccess, key: &[u8], row: &[Datum]) -> Result<bool> {
+        let path: Option<AccessPath> = match reference.constraint().has_period {
             true => self.finds_period(reference, row)?.then(|| reference.path()),
-            false => self.place(reference, key, row)?.find(self)?,
+            false => self.place(reference, key, row)?.lock(self)?,
         };
         let Some(path) = path else { return Ok(false) };
-        // A volatile function may delete the key before the next row refers to it.
-        if !self.calls_volatile_routine && found.len() < MAX_REMEMBERED {
-            found.insert(key.clone(), path);
-        }
+        // The statistics count a search for each row, as those of PostgreSQL do.
+        let mut repetitions = self.references.repetitions.borrow_mut();
+        let count = repetitions.get_mut(&reference.constraint().oid).and_then(|keys| keys.remove(key));
+        (0..count.unwrap_or(0)).for_each(|_| self.tally.count_lookup(path, true));
         Ok(true)
     }
 
@@ -402,31 +374,58 @@ impl Context {
         )
     }
 
-    /// The statement has done all its work: 23503 for a reference to what is not there, unless that can wait.
+    /// The statement has written all its rows: 23503 for a reference to what is not there, unless the runner must decide that.
     pub(crate) fn finish_references(&self) -> Result<()> {
-        if self.references.gathered.borrow().is_some() {
-            self.look_up_gathered()?;
-        }
-        let Some(open) = self.references.open.borrow_mut().take() else { return Ok(()) };
-        let (mut position, mut row) = (RowPosition::default(), Row::new());
-        while let Some((reference, _)) = open.next(&mut position, &mut row)? {
-            let wanted = reference.wanted(&row, self.eval())?;
-            if self.finds(&reference, &wanted, &row)? {
-                continue;
+        let Some(unchecked) = self.references.unchecked.take() else { return Ok(()) };
+        let mut position = RowPosition::default();
+        let mut window = Window::new(false);
+        loop {
+            if let Some(count) = window.advance(&*self.exec().store) {
+                self.load_referenced(&unchecked, position.fork(), count)?;
+                window.cover(count);
             }
-            let deferrable = reference.constraint().deferral.is_deferrable() && matches!(wanted, Wanted::Key(_));
-            match reference.referenced_values(&row, self.eval()).filter(|_| deferrable) {
-                Some(values) => self.keep_key(&reference, true, values.into_iter())?,
-                None => {
-                    if let Wanted::Key(key) = &wanted {
-                        self.place(&reference, key, &row)?.check_concurrent_removal(&**self.statement())?;
-                        reference.check_concurrent_move(self.statement(), key)?;
-                    }
-                    return Err(reference.missing(&row, wanted == Wanted::Mixed, self.eval()));
-                }
+            let Some((reference, row)) = unchecked.next_reference(&mut position)? else { return Ok(()) };
+            self.poll()?;
+            self.check_reference(&reference, &row)?;
+        }
+    }
+
+    /// Loads the keys that so many references from a position on will look up.
+    fn load_referenced(&self, unchecked: &Kept, mut position: RowPosition, count: usize) -> Result<()> {
+        if unchecked.rows.len() < 2 {
+            return Ok(());
+        }
+        let mut keys = KeyBatch::default();
+        for _ in 0..count {
+            let Some((reference, row)) = unchecked.next_reference(&mut position)? else { break };
+            if !reference.constraint().deferral.is_deferrable()
+                && let Wanted::Key(key) = reference.wanted(&row, self.eval())?
+            {
+                self.place(&reference, &key, &row)?.add_to(&mut keys);
             }
         }
-        Ok(())
+        self.statement().load(&keys)
+    }
+
+    fn check_reference(&self, reference: &Arc<ForeignKeyAccess>, row: &[Datum]) -> Result<()> {
+        let wanted = reference.wanted(row, self.eval())?;
+        let Wanted::Key(key) = &wanted else {
+            return Err(reference.missing(row, wanted == Wanted::Mixed, self.eval()));
+        };
+        let is_deferrable = reference.constraint().deferral.is_deferrable();
+        if !is_deferrable && self.finds(reference, key, row)? {
+            return Ok(());
+        }
+        // A nested statement may have removed the row together with its parent. The runner fails only if a row still refers to the key.
+        let may_be_gone = self.calls_volatile_routine || self.references.has_called_trigger.get();
+        if (is_deferrable || may_be_gone)
+            && let Some(values) = reference.referenced_values(row, self.eval())
+        {
+            return self.keep_key(reference, true, values.into_iter());
+        }
+        self.place(reference, key, row)?.check_concurrent_removal(&**self.statement())?;
+        reference.check_concurrent_move(self.statement(), key)?;
+        Err(reference.missing(row, false, self.eval()))
     }
 
     /// A row that others may refer to is deleted (`new` is `None`) or changed.
@@ -445,7 +444,6 @@ impl Context {
             {
                 continue;
             }
-            constraint.lock(self.write_context(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
             let columns = constraint.referenced_columns();
             let old = columns.iter().map(|column| old[*column].clone());
             let new = new.iter().flat_map(|new| columns.iter().map(|column| new[*column].clone()));
@@ -474,14 +472,14 @@ impl Context {
     fn keep_key(
         &self,
         constraint: &Arc<ForeignKeyAccess>,
-        missing: bool,
+        is_new_reference: bool,
         values: impl Iterator<Item = Datum>,
     ) -> Result<()> {
         let mut taken = self.references.taken.borrow_mut();
-        taken.get_or_insert_with(|| Kept::new(self)).push(constraint, missing, values)
+        taken.get_or_insert_with(|| Kept::new(self)).push(constraint, is_new_reference, values)
     }
 
-    /// The referenced keys taken away, and those that deferrable constraints did not find.
+    /// The referenced keys taken away, and the references that are left to the runner.
     pub(crate) fn take_deleted_keys(&self) -> Option<DeletedKeys> {
         let (taken, unique) = (self.references.taken.borrow_mut().take(), self.references.unique.borrow_mut().take());
         let triggers = self.references.triggers.take();

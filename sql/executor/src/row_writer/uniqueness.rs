@@ -2,15 +2,15 @@
 //! the statement or the transaction ends (`sql/session/src/transactions/deferred.rs`).
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{RowLockMode, WaitPolicy};
-use alluvium_types::{Datum, Row};
+use alluvium_base::store::WaitPolicy;
+use alluvium_types::Datum;
 
 use crate::Context;
-use crate::table::{IndexAccess, TableAccess, stored_key};
+use crate::table::{IndexAccess, TableAccess, WrittenKey};
 
 impl Context {
-    /// A row has been written; `old` is what it was before, if it was. Its keys are locked, so that other writers of the
-    /// same keys wait, and kept for the check.
+    /// A row has been written; `old` is what it was before, if it was. Its keys are kept for the check, and reserved
+    /// against other writers. Only a constraint that is not deferrable waits for those here.
     #[inline]
     pub(crate) fn note_unique(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
         if access.deferrable().is_empty() { Ok(()) } else { self.note_keys(access, old, row) }
@@ -25,6 +25,10 @@ impl Context {
                 self.note_excluded(index, old, Some(row))?;
                 continue;
             }
+            let has_null = |values: Vec<Datum>| values.iter().any(Datum::is_null);
+            if !index.index().nulls_not_distinct && index.values(self.eval(), row)?.is_none_or(has_null) {
+                continue;
+            }
             let (mut key, mut before) = (Vec::new(), Vec::new());
             // Without the row's own key: what rows with the same values have in common.
             index.full_key(self.eval(), row, &[], &mut key)?;
@@ -34,16 +38,8 @@ impl Context {
                     continue;
                 }
             }
-            if !self.statement().is_own_tree(index.tree()) {
-                self.statement().lock_row(
-                    index.tree(),
-                    &stored_key(&key),
-                    RowLockMode::Exclusive,
-                    WaitPolicy::Block,
-                )?;
-            }
-            let kept: Row = vec![Datum::Oid(index.index().oid), Datum::Bytea(key.into())];
-            self.references.keep_unique(kept, self.exec())?;
+            let is_reserved = index.reserve_value(self.statement(), &key, WaitPolicy::Skip)?;
+            self.keep_unique(WrittenKey { index: index.index().oid, key: key.into(), is_reserved })?;
         }
         Ok(())
     }
@@ -64,9 +60,10 @@ impl Context {
         if old != new
             && let Some(values) = new
         {
-            index.reserve_excluded(&values, self.statement(), self.eval())?;
-            let key = Datum::Bytea(index.excluded_key(&values)?.into());
-            self.references.keep_unique(vec![Datum::Oid(index.index().oid), key], self.exec())?;
+            let wait = if index.index().deferral.is_deferrable() { WaitPolicy::Skip } else { WaitPolicy::Block };
+            let is_reserved = index.reserve_excluded(&values, self.statement(), self.eval(), wait)?;
+            let key = index.excluded_key(&values)?.into();
+            self.keep_unique(WrittenKey { index: index.index().oid, key, is_reserved })?;
         }
         // Values that stay are marked too, since the transaction may yet remove them.
         old.map_or(Ok(()), |values| index.mark_removed(&values, self.statement()))

@@ -1,19 +1,20 @@
 //! [`RowBatch`]: rows that are inserted together, tree by tree and in the order of their keys.
 //!
 //! Inserting many sorted keys costs little more than inserting one: a single descent serves all keys of a
-//! leaf. So rows are collected here first. This cannot be observed: a statement does not see its own rows, and of
-//! rows that violate a unique key the one that came first is named, as if they had come one by one.
+//! leaf. So rows are collected here first. This cannot be observed. A statement does not see its own rows, and the keys are claimed
+//! together only if none of them is taken or has another writer. Otherwise all claims are given back and taken again row by row, so
+//! that the statement waits and fails where it would without a batch.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_storage::TreeId;
 use alluvium_storage::row::RowEncoder;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
-use super::access::TableAccess;
+use super::access::{TableAccess, UniqueKey};
 use super::index::Entry as IndexEntry;
 use super::loader::LoadFailure;
 use super::out_of_line::OutOfLineValues;
@@ -35,6 +36,8 @@ pub struct RowBatch {
     indexes: Vec<Entries>,
     /// A batch was full: the next one will be.
     full_before: bool,
+    /// Whether it is flushed together with others, and not by itself when it is full.
+    has_siblings: bool,
     encoder: RowEncoder,
     key: Vec<u8>,
 }
@@ -43,6 +46,8 @@ pub struct RowBatch {
 #[derive(Default)]
 struct Entries {
     entries: Vec<Entry>,
+    /// The numbers of the entries by their keys, during a flush.
+    order: Vec<usize>,
 }
 
 /// Places in [`RowBatch::bytes`]. The key is empty where a partial index has no entry for the row.
@@ -54,9 +59,11 @@ struct Entry {
 }
 
 impl RowBatch {
-    /// Rows for a table that may have rows and be used by others.
-    pub fn new(access: &Arc<TableAccess>) -> Self {
+    /// Rows for a table that may have rows and be used by others. A batch that `has_siblings` is flushed only by
+    /// [`RowBatch::flush_together`].
+    pub fn new(access: &Arc<TableAccess>, has_siblings: bool) -> Self {
         Self {
+            has_siblings,
             access: Arc::clone(access),
             flushed: 0,
             bytes: Vec::new(),
@@ -88,18 +95,19 @@ impl RowBatch {
             self.all_entries().for_each(|entries| while entries.entries.pop_if(of_row).is_some() {});
         }
         added?;
-        if self.bytes.len() < BATCH_BYTES {
-            return Ok(());
-        }
-        self.full_before = true;
-        self.flush(context)
+        self.full_before |= self.is_full();
+        if self.is_full() && !self.has_siblings { self.flush(context) } else { Ok(()) }
     }
 
-    /// [`RowBatch::flush`] that gives back the batch's memory.
-    pub fn flush_and_shrink(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
-        self.flush(context)?;
-        *self = Self { flushed: self.flushed, ..Self::new(&self.access) };
-        Ok(())
+    /// Whether it must be flushed before the next row.
+    pub fn is_full(&self) -> bool {
+        self.bytes.len() >= BATCH_BYTES
+    }
+
+    /// Gives back the memory of a batch that has been flushed.
+    pub fn shrink(&mut self) {
+        assert!(self.rows.entries.is_empty(), "{} rows have not been flushed", self.rows.entries.len());
+        *self = Self { flushed: self.flushed, ..Self::new(&self.access, self.has_siblings) };
     }
 
     fn add(&mut self, mut context: WriteContext<'_>, row: &[Datum], exclusive: bool) -> Result<()> {
@@ -147,64 +155,113 @@ impl RowBatch {
 
     /// Inserts all that has gathered. 23505 when a key is not unique.
     pub fn flush(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
-        let count = self.rows.entries.len() as u64;
-        if count == 0 {
+        let rows = std::iter::repeat_n(0, self.rows.entries.len());
+        Self::flush_together(&mut [self], rows, context).map_err(|(_, failure)| failure)
+    }
+
+    /// Flushes the batches of one statement. `rows` has the position of each row's batch, in the statement's order. A failure comes with
+    /// the position of its batch.
+    pub fn flush_together(
+        batches: &mut [&mut Self],
+        rows: impl ExactSizeIterator<Item = usize>,
+        context: WriteContext<'_>,
+    ) -> Result<(), (usize, LoadFailure)> {
+        if rows.len() == 0 {
             return Ok(());
         }
-        let bytes = Bytes::from(std::mem::take(&mut self.bytes));
-        let trees: Vec<TreeId> =
-            std::iter::once(self.access.tree()).chain(self.access.indexes().iter().map(|index| index.tree())).collect();
-        // Where there are duplicates, which row is the first is not known from the order of the keys.
-        let all = || std::iter::once(&self.rows).chain(&self.indexes);
-        let orders: Vec<Vec<usize>> = all().map(|entries| entries.order(&bytes)).collect();
-        for ((entries, order), tree) in all().zip(&orders).zip(&trees) {
-            let exclusive = order.iter().map(|row| &entries.entries[*row]).filter(|entry| entry.exclusive);
-            let keys: Vec<&[u8]> = exclusive.map(|entry| &bytes[entry.key.clone()]).collect();
-            let distinct = keys.is_sorted_by(|before, key| before < key);
-            if !distinct || !context.statement.claim_absent(*tree, &keys)? {
-                if !self.access.table().indexes.iter().any(|index| index.tree() == *tree && index.is_unchecked()) {
-                    return Err(self.first_duplicate(context, &bytes));
-                }
-                keys.iter().try_for_each(|key| context.statement.lock_key(*tree, key))?;
-            } else {
-                context.statement.check_key_reuse(*tree, &keys)?;
+        batches.iter_mut().for_each(|batch| batch.sort());
+        let mut claim_all =
+            || batches.iter().try_fold(true, |are_free, batch| Ok(are_free && batch.claim_all(context)?));
+        if !context.statement.keep_locks_if(&mut claim_all).map_err(|error| (0, error.into()))? {
+            let mut next_rows = vec![0; batches.len()];
+            for at in rows {
+                let row = next_rows[at];
+                let number = batches[at].flushed + row as u64 + 1;
+                batches[at].claim_row(context, row).map_err(|error| (at, LoadFailure { error, row: Some(number) }))?;
+                next_rows[at] += 1;
             }
         }
-        for ((entries, order), tree) in self.all_entries().zip(orders).zip(trees) {
-            let rows = order.into_iter().map(|row| &entries.entries[row]).filter(|entry| !entry.key.is_empty());
-            let rows = rows.map(|entry| (&bytes[entry.key.clone()], bytes.slice(entry.value.clone())));
-            context.statement.put_all(tree, rows.collect())?;
-            entries.entries.clear();
+        for (at, batch) in batches.iter_mut().enumerate() {
+            batch.write(context).map_err(|error| (at, error.into()))?;
         }
-        self.flushed += count;
         Ok(())
     }
 
-    /// The failure of the first row that cannot be inserted: they are inserted one by one. The statement fails, and
-    /// with it goes what was inserted.
-    #[cold]
-    fn first_duplicate(&self, context: WriteContext<'_>, bytes: &Bytes) -> LoadFailure {
-        let mut row = Row::new();
-        for (entry, number) in self.rows.entries.iter().zip(self.flushed + 1..) {
-            row.clear();
-            let decoded = self.access.codec().decode_all(&bytes[entry.value.clone()], context.statement, &mut row);
-            if let Err(error) = decoded.and_then(|()| self.access.insert(context, &row).map(drop)) {
-                return LoadFailure { error, row: Some(number) };
-            }
+    /// The entries of each tree, and the unique key that the exclusive ones among them belong to.
+    fn by_tree(&self) -> impl Iterator<Item = (UniqueKey, TreeId, &Entries)> {
+        let keys = std::iter::once(UniqueKey::Primary).chain((0..self.indexes.len()).map(UniqueKey::Index));
+        let entries = std::iter::once(&self.rows).chain(&self.indexes);
+        keys.zip(entries).map(|(unique, entries)| (unique, self.access.unique_tree(unique), entries))
+    }
+
+    fn sort(&mut self) {
+        for entries in std::iter::once(&mut self.rows).chain(&mut self.indexes) {
+            entries.sort(&self.bytes);
         }
-        // The key has become free meanwhile. Row ids and locks are taken already.
-        SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update").into()
+    }
+
+    /// Claims all unique keys without waiting, and returns whether that was possible.
+    fn claim_all(&self, context: WriteContext<'_>) -> Result<bool> {
+        for (_, tree, entries) in self.by_tree() {
+            let exclusive = entries.sorted().filter(|entry| entry.exclusive);
+            let keys: Vec<&[u8]> = exclusive.map(|entry| &self.bytes[entry.key.clone()]).collect();
+            let are_distinct = keys.is_sorted_by(|before, key| before < key);
+            if !are_distinct || !context.statement.claim_absent(tree, &keys)? {
+                return Ok(false);
+            }
+            context.statement.check_key_reuse(tree, &keys)?;
+        }
+        Ok(true)
+    }
+
+    /// Claims the unique keys of one row, and writes their entries, so that a later row finds them taken. 23505 on a duplicate.
+    #[cold]
+    fn claim_row(&self, context: WriteContext<'_>, row: usize) -> Result<()> {
+        context.statement.interrupt().check()?;
+        for (unique, tree, entries) in self.by_tree() {
+            // A tree with exclusive entries has one entry for each row.
+            let Some(entry) = entries.entries.get(row).filter(|entry| entry.exclusive) else { continue };
+            let key = &self.bytes[entry.key.clone()];
+            if !self.access.may_take(context.statement, unique, key)? {
+                let mut values = Row::new();
+                let stored = &self.bytes[self.rows.entries[row].value.clone()];
+                self.access.codec().decode_all(stored, context.statement, &mut values)?;
+                return Err(self.access.duplicate(unique, &values, context.eval));
+            }
+            context.statement.put(tree, key, Bytes::copy_from_slice(&self.bytes[entry.value.clone()]))?;
+        }
+        Ok(())
+    }
+
+    /// Writes all entries, whose keys have been claimed, and empties the batch.
+    fn write(&mut self, context: WriteContext<'_>) -> Result<()> {
+        if self.rows.entries.is_empty() {
+            return Ok(());
+        }
+        let bytes = Bytes::from(std::mem::take(&mut self.bytes));
+        let written = self.by_tree().try_for_each(|(_, tree, entries)| {
+            let present = entries.sorted().filter(|entry| !entry.key.is_empty());
+            let rows = present.map(|entry| (&bytes[entry.key.clone()], bytes.slice(entry.value.clone())));
+            context.statement.put_all(tree, rows.collect())
+        });
+        self.flushed += self.rows.entries.len() as u64;
+        self.all_entries().for_each(|entries| entries.entries.clear());
+        written
     }
 }
 
 impl Entries {
-    /// The rows by their keys.
-    fn order(&self, bytes: &[u8]) -> Vec<usize> {
-        let key = |row: &usize| &bytes[self.entries[*row].key.clone()];
-        let mut order: Vec<usize> = (0..self.entries.len()).collect();
-        if !order.is_sorted_by_key(key) {
-            order.sort_unstable_by(|a, b| key(a).cmp(key(b)));
+    fn sort(&mut self, bytes: &[u8]) {
+        let key = |number: &usize| &bytes[self.entries[*number].key.clone()];
+        self.order.clear();
+        self.order.extend(0..self.entries.len());
+        if !self.order.is_sorted_by_key(key) {
+            self.order.sort_unstable_by(|a, b| key(a).cmp(key(b)));
         }
-        order
+    }
+
+    /// The entries by their keys, once they have been sorted.
+    fn sorted(&self) -> impl Iterator<Item = &Entry> {
+        self.order.iter().map(|number| &self.entries[*number])
     }
 }

@@ -253,7 +253,7 @@ impl TableLoader {
         while let Some((key, stored)) = sorted.next_entry()? {
             context.statement.interrupt().check()?;
             let (value, number) = split_number(stored);
-            if self.access.holder(context, UniqueKey::Primary, key)?.is_some() {
+            if self.access.holder(context.statement, UniqueKey::Primary, key)?.is_some() {
                 let error = self.duplicate_row(value, context)?;
                 return Err(LoadFailure { error, row: Some(number) });
             }

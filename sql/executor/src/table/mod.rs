@@ -12,9 +12,9 @@
 //! ```
 //!
 //! Rules that DML, COPY and DDL rely on:
-//! - A transaction takes the row lock on a key before it writes or deletes the key's entry in a unique index. That
-//!   lock is what makes two inserters of one value wait for each other.
-//! - `get_latest` on a locked key decides uniqueness, not the snapshot: a committed duplicate that the
+//! - A transaction claims a unique key before it gives the key to a row, and locks the key before it removes its entry. The claim
+//!   makes two inserters of one value wait for each other (`sql/base/src/store/row_locks.rs`).
+//! - The newest state of a claimed key decides uniqueness, not the snapshot: a committed duplicate that the
 //!   snapshot cannot see is a duplicate all the same.
 //! - Trees made by this transaction are visible to no other: no locks are taken in them.
 
@@ -42,7 +42,7 @@ mod write_context;
 #[cfg(test)]
 mod tests;
 
-pub use access::{Located, TableAccess, UniqueKey, Written};
+pub use access::{Located, TableAccess, UniqueKey, Written, WrittenKey};
 pub use batch::RowBatch;
 pub(crate) use built_in_calls::BuiltInCalls;
 pub use check::check_table;

@@ -144,7 +144,7 @@ impl Triggers {
         };
         let runner = cx.exec().runner.clone().ok_or_else(|| SqlError::internal("triggers need a session"))?;
         let returned = runner.call_trigger(&call)?;
-        cx.forget_found_keys();
+        cx.note_trigger_call();
         Ok(returned)
     }
 

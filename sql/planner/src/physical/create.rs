@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::RowLockMode;
 
 use super::Physical;
 use crate::Planner;
@@ -341,9 +340,8 @@ impl Planner<'_> {
             let (table, mode) = (target.scan.table.clone(), target.mode);
             let key_at = columns_at + table.live_columns().count();
             let unread = self.mark_unread(&target.scan, input, read);
-            let referenced = if mode == RowLockMode::Exclusive { self.referenced(&table, None)? } else { Vec::new() };
             let members = self.members(&table, target.scan.inherit, &[], &[]);
-            locked.push(plan::LockTarget { members, table, columns_at, key_at, mode, unread, referenced });
+            locked.push(plan::LockTarget { members, table, columns_at, key_at, mode, unread });
             columns_at = key_at + 1;
         }
         let output = locked_columns(targets, read);

@@ -418,8 +418,6 @@ pub struct LockTarget {
     pub mode: RowLockMode,
     /// As in [`ScanOutput`].
     pub unread: Vec<usize>,
-    /// Foreign keys that refer to the table: FOR UPDATE keeps new references away.
-    pub referenced: Vec<ForeignKeyLink>,
     /// Present if the rows are also those of descendants.
     pub members: Option<Members>,
 }

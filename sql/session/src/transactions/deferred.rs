@@ -1,16 +1,17 @@
 //! Deferred constraints, checked at commit or by SET CONSTRAINTS … IMMEDIATE.
 //!
 //! A check is kept as the key that it is about, not as the row that raised it, and looks at the tables as they are when it is
-//! made. So nothing has to be taken back on ROLLBACK TO SAVEPOINT: a check whose reason is gone holds. Deferred triggers are
-//! different, see [`DeferredTriggers`].
+//! made. It takes its locks then, and not before. ROLLBACK TO SAVEPOINT forgets the checks that were added since, so that they wait for
+//! nothing. Deferred triggers are different, see [`DeferredTriggers`].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, OpenStatement, Statement, StatementMode};
+use alluvium_base::store::{KeyBatch, OpenStatement, Statement, StatementMode};
 use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
-use alluvium_executor::table::{Exclusion, IndexAccess, RunContext};
-use alluvium_executor::{DeletedKeys, TakenKey, Window};
+use alluvium_executor::table::{Exclusion, IndexAccess, RunContext, WrittenKey};
+use alluvium_executor::{DeletedKeys, KeysMark, TakenKey, Window};
 use alluvium_syntax::ast::QualifiedName;
 use alluvium_types::DataType;
 
@@ -36,6 +37,7 @@ pub(crate) struct Deferred {
 pub(crate) struct DeferredMark {
     savepoints: usize,
     modes: usize,
+    keys: KeysMark,
     triggers: TriggerMark,
 }
 
@@ -47,12 +49,21 @@ impl Deferred {
 
     pub fn savepoint(&mut self) -> DeferredMark {
         self.savepoints += 1;
-        DeferredMark { savepoints: self.savepoints - 1, modes: self.modes.len(), triggers: self.triggers.savepoint() }
+        let keys = self.keys.as_deref().map(DeletedKeys::mark).unwrap_or_default();
+        DeferredMark {
+            savepoints: self.savepoints - 1,
+            modes: self.modes.len(),
+            keys,
+            triggers: self.triggers.savepoint(),
+        }
     }
 
     pub fn rollback_to(&mut self, mark: DeferredMark) {
         self.savepoints = mark.savepoints + 1;
         self.modes.truncate(mark.modes);
+        if let Some(keys) = &mut self.keys {
+            keys.truncate(mark.keys);
+        }
         self.triggers.rollback_to(mark.triggers);
     }
 
@@ -101,18 +112,18 @@ impl Runner {
     /// Looks at the keys of deferrable unique constraints that a statement wrote, or keeps them.
     pub(crate) fn settle_unique(&self, keys: &mut DeletedKeys) -> Result<()> {
         let (mut at_once, mut undeferrable) = (self.no_keys(), None);
-        while let Some((index, key)) = keys.next_unique()? {
-            let found = self.context.catalog()?.index_by_oid(index).and_then(|found| found.index);
+        while let Some(key) = keys.next_unique()? {
+            let found = self.context.catalog()?.index_by_oid(key.index).and_then(|found| found.index);
             let Some(found) = found else { continue };
             if found.deferral.is_deferrable() && found.is_plain() && self.context.frames.is_apply() {
                 // The stream does not tell where the source's statements end.
-                self.defer_plain(|deferred| deferred.push_unique(index, key))?;
+                self.defer_plain(|deferred| deferred.push_unique(key))?;
             } else if !self.context.deferred().defers(found.constraint_oid, found.deferral) {
-                at_once.push_unique(index, key)?;
+                at_once.push_unique(key)?;
             } else if self.context.frames.is_confined() {
-                undeferrable.get_or_insert_with(|| self.no_keys()).push_unique(index, key)?;
+                undeferrable.get_or_insert_with(|| self.no_keys()).push_unique(key)?;
             } else {
-                self.defer(|deferred| deferred.push_unique(index, key))?;
+                self.defer(|deferred| deferred.push_unique(key))?;
             }
         }
         self.check_unique(&mut at_once, None)?;
@@ -138,12 +149,13 @@ impl Runner {
                 self.load_unique(statement, &coming, only)?;
                 window.cover(coming.len());
             }
-            let Some((index, key)) = keys.next_unique()? else { break };
+            let Some(key) = keys.next_unique()? else { break };
+            let index = key.index;
             let catalog = self.context.catalog()?;
             let Some(found) = catalog.index_by_oid(index) else { continue };
             let Some(definition) = &found.index else { continue };
             if only.is_some_and(|only| !only.contains(&definition.constraint_oid)) {
-                others.push_unique(index, key)?;
+                others.push_unique(key)?;
                 continue;
             }
             // Only permanent tables need the wait for the commits of others.
@@ -179,26 +191,23 @@ impl Runner {
             if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
                 open = Some(IndexAccess::new(&found.table, definition, &self.context.eval_context()));
             }
-            let access = open.as_ref().expect("made above");
-            if let Some(values) = access.find_duplicate(&context, KeyRange::prefix(key))? {
-                return Err(access.violation(&found.table, &values, &self.context.eval_context()));
-            }
+            open.as_ref().expect("made above").check_written(&context, &key)?;
         }
         Ok(others)
     }
 
     /// Loads the pages that [`Runner::check_unique`] will read for some keys.
-    fn load_unique(&self, statement: &Statement, keys: &[(Oid, impl AsRef<[u8]>)], only: Option<&[Oid]>) -> Result<()> {
+    fn load_unique(&self, statement: &Statement, keys: &[WrittenKey], only: Option<&[Oid]>) -> Result<()> {
         let (catalog, eval) = (self.context.catalog()?, self.context.eval_context());
         let (work_mem_bytes, spill_space) = self.context.work_space();
         let mut ends = KeyBatch::default();
-        for index in keys.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>() {
+        for index in keys.iter().map(|key| key.index).collect::<BTreeSet<_>>() {
             let Some(found) = catalog.index_by_oid(index) else { continue };
             let Some(definition) = &found.index else { continue };
             if only.is_some_and(|only| !only.contains(&definition.constraint_oid)) {
                 continue;
             }
-            let keys = keys.iter().filter(|(of, _)| *of == index).map(|(_, key)| key.as_ref());
+            let keys = keys.iter().filter(|key| key.index == index).map(|key| &key.key[..]);
             if !definition.is_exclusion() {
                 keys.for_each(|key| ends.push(definition.tree(), key));
                 continue;
@@ -246,7 +255,7 @@ impl Runner {
                 others.push(key)?;
             } else if let Some(key) = self.key_as_of_now(key)? {
                 self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, &mut None)?;
-                first &= key.constraint.child().tree.is_temporary();
+                first &= key.is_new_reference || key.constraint.child().tree.is_temporary();
             }
         }
         Ok(others)
@@ -259,6 +268,13 @@ impl Runner {
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
         let Some(constraint) = child.foreign_keys.iter().find(|found| found.oid == known.oid) else { return Ok(None) };
         let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
+        // Every row that was written under a deferred constraint comes here, and its tables have seldom changed.
+        if key.is_new_reference
+            && Arc::ptr_eq(child, key.constraint.child())
+            && Arc::ptr_eq(parent, key.constraint.parent())
+        {
+            return Ok(Some(key));
+        }
         let constraint =
             alluvium_executor::table::ForeignKeyAccess::new(constraint, child, parent, &self.context.eval_context())?;
         // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.

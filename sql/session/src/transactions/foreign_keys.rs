@@ -4,8 +4,8 @@
 //! Actions run after the statement that removed the keys, in the order in which the keys were removed; the actions that
 //! they cause come last. An error of an action is an error of the first statement.
 //!
-//! No other transaction can have added a reference meanwhile: that takes the key lock (`table::foreign_key`), which the
-//! transaction holds for every key that it removed.
+//! No other transaction can have added a reference meanwhile. Its check locks the referenced row (`table::foreign_key`), and this
+//! transaction holds the row of every key that it has removed.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Runner {
                 transaction.interrupt().check()?;
                 let constraint = key.constraint.constraint();
                 let action = match &key.new {
-                    _ if key.missing => ForeignKeyAction::NoAction,
+                    _ if key.is_new_reference => ForeignKeyAction::NoAction,
                     Some(_) => constraint.on_update,
                     None => constraint.on_delete,
                 };
@@ -64,7 +64,7 @@ impl Runner {
                         None => next = Some(more),
                     }
                 }
-                first &= key.constraint.child().tree.is_temporary();
+                first &= key.is_new_reference || key.constraint.child().tree.is_temporary();
             }
             match next {
                 Some(next) => taken = next,
@@ -90,20 +90,20 @@ impl Runner {
             }
             return Ok(None);
         }
-        if action == ForeignKeyAction::NoAction && self.is_there_again(key)? {
+        if action == ForeignKeyAction::NoAction && self.has_row(key)? {
             return Ok(None);
         }
         self.act_on_referring(key, action, (old, types), newest, eval, triggers)
     }
 
-    /// The periods that no referencing row may overlap, of a removed key. For a missing one, its own unless it is covered now.
+    /// The periods that no referencing row may overlap, of a removed key. For that of a new reference, its own unless it is covered now.
     fn lacking_periods(&self, key: &TakenKey, eval: &EvalContext) -> Result<Vec<Datum>> {
         let (statement, (work_mem_bytes, spill_space)) = (self.transaction.begin_query()?, self.context.work_space());
         let (table, on_entry) = (key.constraint.parent(), &|| Ok(()));
         let context =
             RunContext { statement: &statement, table, eval, work_mem_bytes, spill_space: &spill_space, on_entry };
         let reference = key.constraint.period_reference(&key.old, |table| self.open_referenced(table), &context)?;
-        let lacking = if key.missing {
+        let lacking = if key.is_new_reference {
             let is_covered = reference.is_covered(&context)?;
             key.old.last().filter(|_| !is_covered).cloned().into_iter().collect()
         } else {
@@ -134,7 +134,7 @@ impl Runner {
         let names: Vec<String> =
             constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
         let text = statement(&table, &names, key, action, &catalog);
-        let missing = key.missing.then(|| old.clone());
+        let missing = key.is_new_reference.then(|| old.clone());
         let (mut values, mut types) = (old, types);
         if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
             types.extend(key.constraint.parent_types());
@@ -148,7 +148,7 @@ impl Runner {
         let statement =
             transaction.begin(if newest { StatementMode::at_newest_of(child.tree) } else { StatementMode::Write })?;
         // The search for rows that refer to a missing key can find only the transaction's own.
-        if !key.missing {
+        if !key.is_new_reference {
             statement.record_reads();
         }
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
@@ -156,7 +156,7 @@ impl Runner {
         let mut timing = NestedTiming::new(&self.context, || prepared.shaped().clone());
         let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
             if NestedTiming::measure(&mut timing, || execution.next(&mut Row::new()))? {
-                if key.missing
+                if key.is_new_reference
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?
                 {
                     self.place(key, &bytes)?.check_concurrent_removal(&**transaction)?;
@@ -198,11 +198,11 @@ impl Runner {
         key.constraint.place(bytes, || Some(key.old.clone()), open, &self.context.eval_context())
     }
 
-    /// Whether another row has taken the key.
-    fn is_there_again(&self, key: &TakenKey) -> Result<bool> {
+    /// Whether a row has the key now. That row is locked.
+    fn has_row(&self, key: &TakenKey) -> Result<bool> {
         let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => self.place(key, &bytes)?.find_later(&**transaction),
+            Some(bytes) => self.place(key, &bytes)?.lock_later(&**transaction),
             None => Ok(false),
         }
     }
@@ -259,7 +259,7 @@ fn statement(table: &str, names: &[String], key: &TakenKey, action: ForeignKeyAc
     };
     let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
     let filter = list(" AND ", &|at, name| {
-        let is_gap = access.constraint().has_period && at + 1 == names.len() && !key.missing;
+        let is_gap = access.constraint().has_period && at + 1 == names.len() && !key.is_new_reference;
         let operator = if is_gap { "&&" } else { "=" };
         format!(
             "{name}{} OPERATOR(pg_catalog.{operator}) ${}{}",

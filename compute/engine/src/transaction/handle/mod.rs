@@ -1,6 +1,7 @@
 //! [`EngineTransaction`]: the transaction that SQL holds.
 
 mod capture;
+mod claims;
 mod cursor_rows;
 mod row_locks;
 mod serializable;
@@ -15,8 +16,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, NewChange, Origin, Reservation, RowLockMode,
-    SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, Origin, Reservation,
+    RowLockMode, SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -111,6 +112,14 @@ impl EngineTransaction {
     #[inline]
     fn handover(&self) -> Handover {
         self.dependencies.handover(&self.engine.positions)
+    }
+
+    /// Precedes the release of the locks that were granted since [`Dependencies::under_locks`] had this value. If they have brought no
+    /// later commit, the exception for the next holder rests on locks that the transaction keeps.
+    fn end_exception_since(&self, under_earlier_locks: Lsn) {
+        if self.dependencies.under_locks() > under_earlier_locks {
+            self.dependencies.end_exception(under_earlier_locks);
+        }
     }
 
     fn check_writable(&self) -> Result<()> {
@@ -273,16 +282,6 @@ impl EngineTransaction {
 }
 
 impl EngineTransaction {
-    /// Whether nothing stands at any of the keys, one by one.
-    fn none_latest(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
-        for key in keys {
-            if self.get_latest(tree, key)?.is_some() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// In one go within the sequencer, or, if there is much of it, mostly outside.
     fn commit_assembled(&self, commit: &Commit) -> Result<Lsn> {
         if let Some(participant) = &self.serializable {
@@ -448,14 +447,44 @@ impl Transaction for EngineTransaction {
     }
 
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        if tree.is_temporary() { Ok(()) } else { self.lock_rows(tree, &[key]) }
-    }
-
-    fn lock_key_for_upsert(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        if self.is_own_tree(tree) {
+        if tree.is_temporary() {
             return Ok(());
         }
-        self.acquire_row_if(tree, key, RowLockMode::NoKeyUpdate, WaitPolicy::Block, || true).map(drop)
+        let modes = LockModes::of_row(RowLockMode::Delete).union(LockModes::CLAIM);
+        self.acquire(LockName::row(tree, key), modes, WaitPolicy::Block).map(drop)
+    }
+
+    fn claim_key(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<KeyClaim> {
+        self.claim(tree, key, None, wait)
+    }
+
+    fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>> {
+        match self.claim(tree, key, Some(mode), WaitPolicy::Block)? {
+            KeyClaim::Free => Ok(None),
+            KeyClaim::Taken(row) => Ok(Some(row)),
+            KeyClaim::Busy => unreachable!("a blocking request is never skipped"),
+        }
+    }
+
+    fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
+        Ok(self.is_own_tree(tree) || self.wait_until_free(tree, key, LockModes::CLAIM, wait)?)
+    }
+
+    fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
+        // No other transaction can remove a row that this one has inserted or updated.
+        let is_own = {
+            let state = self.shared.state.lock();
+            state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some()
+        };
+        Ok(is_own || self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait)?)
+    }
+
+    fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        let mut state = self.shared.state.lock();
+        if state.trees.own(tree).is_none() && state.overlay.latest(tree, key)?.is_none() {
+            state.locks.withdraw_write(&self.engine.locks, LockName::row(tree, key), self.handover());
+        }
+        Ok(())
     }
 
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
@@ -466,10 +495,7 @@ impl Transaction for EngineTransaction {
         let keeps = probe();
         let mut state = self.shared.state.lock();
         if !matches!(keeps, Ok(true)) && !state.finished {
-            // If the probe's locks have brought no later commit, the exception rests on locks that the transaction keeps.
-            if self.dependencies.under_locks() > under_earlier_locks {
-                self.dependencies.end_exception(under_earlier_locks);
-            }
+            self.end_exception_since(under_earlier_locks);
             state.locks.rollback_to(&self.engine.locks, PROBE, self.handover());
         }
         state.locks.release_savepoint(PROBE);
@@ -477,13 +503,10 @@ impl Transaction for EngineTransaction {
     }
 
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        let name = LockName::row(tree, key);
-        let modes = LockModes::of_row(RowLockMode::Exclusive);
-        self.dependencies.accept(self.engine.locks.wait_until_free(self.owner, name, modes, &self.shared.interrupt)?);
-        Ok(())
+        self.wait_until_free(tree, key, LockModes::of_row(RowLockMode::Exclusive), WaitPolicy::Block).map(drop)
     }
 
-    fn reserve(&self, request: &Reservation<'_>) -> Result<()> {
+    fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool> {
         self.lock_key(request.tree, &Reservations::lock_key(self.owner, request.value))?;
         loop {
             let mut state = self.shared.state.lock();
@@ -491,9 +514,11 @@ impl Transaction for EngineTransaction {
                 return Err(over());
             }
             let rival = state.locks.reservations(&self.engine).try_add(request, &self.engine.positions)?;
-            let Some(rival) = self.dependencies.accept(rival) else { return Ok(()) };
+            let Some(rival) = self.dependencies.accept(rival) else { return Ok(true) };
             drop(state);
-            self.wait_for_key(request.tree, &rival)?;
+            if !self.wait_until_free(request.tree, &rival, LockModes::of_row(RowLockMode::Exclusive), wait)? {
+                return Ok(false);
+            }
         }
     }
 
@@ -517,31 +542,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
-        let Some(first) = keys.first() else { return Ok(true) };
-        if !self.is_own_tree(tree) {
-            self.lock_rows(tree, keys)?;
-        }
-        {
-            let state = self.shared.state.lock();
-            let ends_before = state.overlay.ends_before(tree, first);
-            if let Some(own) = state.trees.own(tree) {
-                if own.loaded.is_none() && ends_before && !tree.is_temporary() {
-                    return Ok(true);
-                }
-                drop(state);
-                return self.none_latest(tree, keys);
-            }
-            if !ends_before {
-                for key in keys {
-                    // Deleted here, and to be inserted again: the tree below has it still.
-                    if state.overlay.latest(tree, key)?.is_some() {
-                        drop(state);
-                        return self.none_latest(tree, keys);
-                    }
-                }
-            }
-        }
-        Ok(self.dependencies.accept(self.engine.sequencer.none_stands(tree, keys)?))
+        self.claim_all(tree, keys)
     }
 
     fn create_tree(&self) -> Result<TreeId> {

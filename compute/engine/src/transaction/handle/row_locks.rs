@@ -4,7 +4,6 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 use super::{EngineTransaction, State, over};
 use crate::lock::{Acquired, Grant, LockModes, LockName};
@@ -12,9 +11,6 @@ use crate::sequencer::Since;
 use crate::serializable::Span;
 use crate::transaction::moved_rows::Location;
 use crate::transaction::read;
-
-/// Row locks taken before the transaction is told of them.
-const LOCKS_AT_A_TIME: usize = 64;
 
 /// A transaction's row locks, and the commit that its locks had brought, before it locks another row.
 #[derive(Clone, Copy)]
@@ -32,7 +28,7 @@ impl EngineTransaction {
         key: &[u8],
         mode: RowLockMode,
         wait: WaitPolicy,
-        is_wanted: impl FnOnce() -> bool,
+        is_wanted: impl Fn() -> bool,
     ) -> Result<Option<LockedRow>> {
         // A referential action reads the newest rows, but REPEATABLE READ may change only those of the transaction's snapshot.
         let is_bound = !self.options.isolation.is_by_statement() && mode != RowLockMode::KeyShare;
@@ -56,7 +52,15 @@ impl EngineTransaction {
             let snapshot = state.transaction_snapshot.filter(|_| is_bound).unwrap_or(statement.snapshot);
             (snapshot, state.overlay.visible(id, tree, key)?.is_some())
         };
-        match self.acquire_row_if(tree, key, mode, wait, is_wanted)? {
+        // A request that is bound to fail does not wait for the row's present holder first.
+        let may_be_stale = is_bound && !is_written && self.engine.positions.visible() > snapshot;
+        let first_wait = if may_be_stale { WaitPolicy::Skip } else { wait };
+        let mut is_granted = self.acquire_row_if(tree, key, mode, first_wait, &is_wanted)?;
+        if may_be_stale && is_granted == Some(false) {
+            self.require_unchanged(tree, key, snapshot).inspect_err(|error| self.note_lock_failure(error))?;
+            is_granted = self.acquire_row_if(tree, key, mode, wait, &is_wanted)?;
+        }
+        match is_granted {
             None => Ok(None),
             Some(false) => Ok(Some(LockedRow::Skipped)),
             // Written by an earlier statement, so locked since then.
@@ -66,6 +70,19 @@ impl EngineTransaction {
                 .map(Some)
                 .inspect_err(|error| self.note_lock_failure(error)),
         }
+    }
+
+    /// 40001 if a commit that new snapshots show has changed a row since `snapshot`.
+    #[cold]
+    fn require_unchanged(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<()> {
+        let cache = &self.engine.cache;
+        let visible = self.engine.positions.visible();
+        let _protected = cache.protect(visible);
+        let now = read::get_at(cache, tree, key, visible)?;
+        if now == read::get_at(cache, tree, key, snapshot)? {
+            return Ok(());
+        }
+        Err(concurrent(if now.is_none() { "delete" } else { "update" }))
     }
 
     /// Takes the lock of a row; false if it was skipped. `None` as for [`EngineTransaction::lock_row_if`].
@@ -142,6 +159,14 @@ impl EngineTransaction {
             }
         };
         let locked = match (location, locked) {
+            (location, written @ (LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement)) => {
+                let present: &[u8] = if let Location::Moved(to) = &location { to } else { key };
+                match (self.was_deleted_before_write(id, tree, present, origin)?, &location) {
+                    (false, _) => written,
+                    (true, Location::Unknown) => return Err(too_many_moves()),
+                    (true, _) => LockedRow::Deleted,
+                }
+            }
             (Location::Moved(to), LockedRow::Unchanged | LockedRow::Changed(_)) => {
                 *key = to;
                 self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed)
@@ -156,6 +181,20 @@ impl EngineTransaction {
             self.release_deleted_row(before, wait);
         }
         Ok(locked)
+    }
+
+    /// For a key that was written since a statement began: whether a commit had deleted the row that the statement has read, so that
+    /// the write was that of another row. The write's lock or claim keeps the committed state of the key as it was then.
+    #[cold]
+    fn was_deleted_before_write(&self, id: StatementId, tree: TreeId, key: &[u8], origin: u32) -> Result<bool> {
+        {
+            let state = self.shared.state.lock();
+            if state.trees.own(tree).is_some() || state.overlay.visible(id, tree, key)?.is_some() {
+                return Ok(false);
+            }
+        }
+        let committed = self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?);
+        Ok(committed.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted))
     }
 
     /// The point to which [`EngineTransaction::release_deleted_row`] returns.
@@ -194,23 +233,7 @@ impl EngineTransaction {
         Ok(Some(read::get_at(&self.engine.cache, tree, key, snapshot)?.is_some()))
     }
 
-    /// Locks many keys of a tree that others can see, whatever became of their rows.
-    pub(super) fn lock_rows(&self, tree: TreeId, keys: &[&[u8]]) -> Result<()> {
-        let modes = LockModes::of_row(RowLockMode::Exclusive);
-        for keys in keys.chunks(LOCKS_AT_A_TIME) {
-            let mut taken: SmallVec<[(LockName, Acquired); LOCKS_AT_A_TIME]> = SmallVec::new();
-            let outcome = keys.iter().try_for_each(|key| {
-                let name = LockName::row(tree, key);
-                taken.push((name, self.request_lock(name, modes, WaitPolicy::Block)?));
-                Ok::<(), SqlError>(())
-            });
-            self.keep_locks(&taken, modes)?;
-            outcome?;
-        }
-        Ok(())
-    }
-
-    /// Takes an advisory lock until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
+    /// Takes an advisory lock or that of a row until the transaction ends. False: [`WaitPolicy::Skip`], and another has it.
     pub(super) fn acquire(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<bool> {
         let acquired = self.request_lock(name, modes, wait)?;
         self.keep_lock(name, modes, acquired)
@@ -229,7 +252,7 @@ impl EngineTransaction {
     }
 
     /// Makes granted locks the transaction's, unless it has ended while it waited for them.
-    fn keep_locks(&self, taken: &[(LockName, Acquired)], modes: LockModes) -> Result<()> {
+    pub(super) fn keep_locks(&self, taken: &[(LockName, Acquired)], modes: LockModes) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {
             drop(state);

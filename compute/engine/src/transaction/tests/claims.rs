@@ -5,12 +5,13 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 
 use alluvium_base::error::SqlState;
-use alluvium_base::store::{IsolationLevel, RowLockMode, StatementOutcome, WaitPolicy};
+use alluvium_base::store::{IsolationLevel, KeyClaim, RowLockMode, StatementOutcome, WaitPolicy};
 use alluvium_base::testing::Sequential;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
 use super::{World, begin};
+use crate::transaction::locks::ROW_LOCKS;
 
 fn key(number: u64) -> Vec<u8> {
     format!("key {number:06} of a row").into_bytes()
@@ -25,7 +26,9 @@ fn random(state: &mut u64, below: u64) -> u64 {
 fn claim(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) -> bool {
     let keys: Vec<Vec<u8>> = keys.iter().map(|number| key(*number)).collect();
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-    transaction.claim_absent(tree, &keys).expect("claim")
+    // As the executor does: all at once if that takes no wait, and otherwise one by one.
+    let is_free = |key: &&[u8]| transaction.claim_key(tree, key, WaitPolicy::Block).expect("claim") == KeyClaim::Free;
+    transaction.keep_locks_if(&mut || transaction.claim_absent(tree, &keys)).expect("claim") || keys.iter().all(is_free)
 }
 
 fn put_all(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) {
@@ -49,7 +52,9 @@ fn claims_see_what_single_lookups_see() {
                     let batch: BTreeSet<u64> = (0..random(&mut state, 20)).map(|_| random(&mut state, KEYS)).collect();
                     let taken = |number: &u64| transaction.get_latest(tree, &key(*number)).expect("get").is_some();
                     let expected = !batch.iter().any(taken);
-                    assert_eq!(claim(&transaction, tree, &batch), expected, "seed {seed}");
+                    let keys: Vec<Vec<u8>> = batch.iter().map(|number| key(*number)).collect();
+                    let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+                    assert_eq!(transaction.claim_absent(tree, &keys), Ok(expected), "seed {seed}");
                     if expected {
                         absent += 1;
                         put_all(&transaction, tree, &batch);
@@ -104,18 +109,39 @@ fn a_claim_waits_and_is_given_up_with_its_transaction() {
     let world = World::new(256);
     let tree = world.tree();
     let holder = world.begin();
-    holder.lock_row(tree, &key(5), RowLockMode::Exclusive, WaitPolicy::Block).expect("free");
+    assert_eq!(holder.claim_key(tree, &key(5), WaitPolicy::Block), Ok(KeyClaim::Free));
     let waiter = world.begin();
     waiter.interrupt().set_lock_timeout_ms(20);
     let keys: Vec<Vec<u8>> = (0..200).map(key).collect();
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-    let error = waiter.claim_absent(tree, &keys).expect_err("held by another");
+    assert_eq!(waiter.claim_absent(tree, &keys), Ok(false));
+    let error = waiter.claim_key(tree, &key(5), WaitPolicy::Block).expect_err("held by another");
     assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE);
-    // What it had locked before goes with it.
-    let lock = |number| holder.lock_row(tree, &key(number), RowLockMode::Exclusive, WaitPolicy::Error);
-    assert!(lock(4).is_err());
+    // What it had claimed before goes with it.
+    assert_eq!(holder.claim_key(tree, &key(4), WaitPolicy::Skip), Ok(KeyClaim::Busy));
     waiter.rollback();
-    assert!(lock(4).is_ok());
+    assert_eq!(holder.claim_key(tree, &key(4), WaitPolicy::Skip), Ok(KeyClaim::Free));
+}
+
+#[test]
+fn a_claim_waits_only_for_writers_also_when_their_locks_are_on_disk() {
+    let world = World::spilling(256, 8 << 20);
+    let tree = world.tree();
+    let writer = world.begin();
+    put_all(&writer, tree, &BTreeSet::from([1, 2, 3]));
+    world.commit(&writer).expect("commit");
+    let holder = world.begin();
+    for (number, mode) in [(1, RowLockMode::Exclusive), (2, RowLockMode::Update), (3, RowLockMode::Delete)] {
+        holder.lock_row(tree, &key(number), mode, WaitPolicy::Block).expect("free");
+    }
+    holder.withdraw_write(tree, &key(3)).expect("withdrawn");
+    let checker = world.begin();
+    let is_busy = |number| checker.claim_key(tree, &key(number), WaitPolicy::Skip) == Ok(KeyClaim::Busy);
+    assert_eq!([1, 2, 3].map(is_busy), [false, true, false]);
+    for number in 0..ROW_LOCKS as u64 {
+        holder.lock_key(tree, &key(10 + number)).expect("free");
+    }
+    assert_eq!([1, 2, 3, 10].map(is_busy), [false, true, false, true]);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! DELETE.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::RowLockMode;
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::{Datum, Row};
@@ -9,7 +8,7 @@ use alluvium_types::{Datum, Row};
 use super::modify::{Changes, Command};
 use super::recheck::passes_recheck;
 use crate::operators::Operator;
-use crate::row_writer::TargetState;
+use crate::row_writer::{Intent, TargetState};
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, RowWriter};
 
@@ -30,10 +29,14 @@ impl Command for DeleteCode {
         let mut row = Row::new();
         while input.next(cx, &mut row)? {
             cx.poll()?;
-            let target = match writer.lock(&self.decoders, &mut row, RowLockMode::Exclusive, cx)? {
+            let target = match writer.lock(&self.decoders, &mut row, Intent::Delete, cx)? {
                 TargetState::Unchanged(target) => target,
                 TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => target,
-                TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
+                TargetState::Updated(target) => {
+                    writer.pass_over(&target, cx)?;
+                    continue;
+                }
+                TargetState::Deleted | TargetState::AlreadyWritten => continue,
             };
             for (decoder, value) in self.decoders.iter().zip(&row) {
                 old[decoder.column].clone_from(value);

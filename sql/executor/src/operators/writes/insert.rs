@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_catalog::Oid;
 use alluvium_catalog::changes::RowAction;
 use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
 
+use super::arbiters::Arbiters;
 use super::modify::{Changes, Command};
-use super::recheck::concurrent_update;
 use crate::hierarchy::{Member, Members};
 use crate::operators::{Operator, eval_into, passes};
-use crate::row_writer::{Assignments, MemberRow, TargetRow};
-use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey, version_of};
+use crate::row_writer::{Assignments, MemberRow};
+use crate::table::{Exclusion, UniqueKey};
 use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct InsertCode {
@@ -138,21 +136,17 @@ impl ConflictAction {
         changes: &mut Changes<'_>,
         cx: &Context,
     ) -> Result<bool> {
-        let (access, stored) =
-            routed.map_or((writer.access(), proposed), |(member, row)| (member.writer.access(), &row[..]));
-        let arbiters = routed.map(|(member, _)| self.arbiters_in(member)).transpose()?;
-        let conflict = || Self::conflicting_key(access, arbiters.as_ref().unwrap_or(&self.arbiters), stored, cx);
+        let (storing, stored) = routed.map_or((writer, proposed), |(member, row)| (&member.writer, &row[..]));
+        let access = storing.access();
+        let keys = routed.map(|(member, _)| self.arbiters_in(member)).transpose()?;
+        let arbiters = Arbiters { access, keys: keys.as_ref().unwrap_or(&self.arbiters), row: stored, cx };
         let Some(update) = &self.update else {
-            // DO NOTHING leaves the existing row unlocked.
             let of_partition = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
-            let exclusions = of_partition.as_deref().unwrap_or(&self.exclusions);
-            return Ok(!cx.statement().keep_locks_if(&mut || {
-                Ok(conflict()?.is_none() && !Self::is_excluded(exclusions, access, stored, cx)?)
-            })?);
+            return arbiters.has_conflict(of_partition.as_deref().unwrap_or(&self.exclusions));
         };
-        let Some((arbiter, key)) = conflict()? else { return Ok(false) };
         let mut both = Row::with_capacity(2 * proposed.len());
-        let mut target = lock_existing(access, arbiter, key, update.assignments.upsert_lock(), &mut both, cx)?;
+        let mode = storing.lock_mode_by_columns(&update.assignments);
+        let Some(mut target) = arbiters.lock_conflicting(mode, &mut both)? else { return Ok(false) };
         if let Some((member, _)) = routed {
             let values = std::mem::replace(&mut both, vec![Datum::Null; writer.access().table().columns.len()]);
             member.export(&values, &mut both);
@@ -166,8 +160,11 @@ impl ConflictAction {
         }
         if passes(update.filter.as_ref(), &both, cx)? {
             let mut new = Row::with_capacity(proposed.len() + 1);
+            writer.assign(&both, &update.assignments, &mut new, cx)?;
             // The next proposed row must find this one in the table.
-            if cx.with_postponed_rows(|| writer.update(target, &both, &update.assignments, &mut new, cx))? {
+            if cx.with_postponed_rows(writer, false, || {
+                writer.update(target, &both, &update.assignments, &mut new, cx)
+            })? {
                 new.push(Datum::Bool(true));
                 new.extend_from_slice(&proposed[new.len() - 1..]);
                 if changes.returns_rows() {
@@ -178,30 +175,10 @@ impl ConflictAction {
                 }
                 changes.add(&new, cx)?;
             }
+        } else {
+            writer.pass_over(&target, cx)?;
         }
         Ok(true)
-    }
-
-    /// Whether the row conflicts with another by an exclusion constraint.
-    fn is_excluded(exclusions: &[Exclusion], access: &TableAccess, row: &[Datum], cx: &Context) -> Result<bool> {
-        for exclusion in exclusions {
-            let context = RunContext {
-                statement: cx.statement(),
-                table: access.table(),
-                work_mem_bytes: cx.exec().work_mem_bytes,
-                spill_space: cx.spill_space(),
-                eval: cx.eval(),
-                on_entry: &|| cx.poll(),
-            };
-            if let Some(holder) = exclusion.arbitrate(&context, row, cx.eval())? {
-                if !cx.statement().options().isolation.is_by_statement() {
-                    // A row that the snapshot does not show must not decide what happens: 40001.
-                    cx.statement().lock_row(access.tree(), &holder, RowLockMode::KeyShare, WaitPolicy::Block)?;
-                }
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// The arbiters among the exclusion constraints of a partition.
@@ -230,93 +207,4 @@ impl ConflictAction {
             SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
         })
     }
-
-    /// The first arbiter that the row runs into, with the key it has there. All keys met are locked.
-    fn conflicting_key(
-        access: &TableAccess,
-        arbiters: &[UniqueKey],
-        row: &[Datum],
-        cx: &Context,
-    ) -> Result<Option<(UniqueKey, Bytes)>> {
-        for arbiter in arbiters {
-            let mut key = Vec::new();
-            let exclusive = match arbiter {
-                UniqueKey::Primary => access.primary_key(row, &mut key)?,
-                UniqueKey::Index(position) => {
-                    access.indexes()[*position].entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive
-                }
-            };
-            if !exclusive {
-                continue;
-            }
-            let (statement, tree) = (cx.statement(), access.unique_tree(*arbiter));
-            statement.lock_key_for_upsert(tree, &key)?;
-            let path = access.unique_path(*arbiter);
-            let holder = cx.tally.in_key(path, *arbiter == UniqueKey::Primary, || statement.get_latest(tree, &key))?;
-            cx.tally.count_lookup(path, holder.is_some());
-            if let Some(holder) = holder {
-                if !statement.options().isolation.is_by_statement() {
-                    // A row that the snapshot does not show must not decide what happens: 40001.
-                    let (tree, key, mode) = match arbiter {
-                        // The snapshot has no entries of a newer index.
-                        UniqueKey::Index(position) if !access.indexes()[*position].index().valid => {
-                            (access.tree(), access.indexes()[*position].row_key(&key, &holder)?, RowLockMode::KeyShare)
-                        }
-                        _ => (tree, &key[..], RowLockMode::NoKeyUpdate),
-                    };
-                    statement.lock_row(tree, key, mode, WaitPolicy::Block)?;
-                    // An index entry has no version.
-                    if let UniqueKey::Index(position) = arbiter
-                        && tree != access.tree()
-                    {
-                        require_visible(access, access.indexes()[*position].row_key(key, &holder)?, cx)?;
-                    }
-                }
-                return Ok(Some((*arbiter, key.into())));
-            }
-        }
-        Ok(None)
-    }
-}
-
-/// 40001 unless the newest version of a row is that of the transaction's snapshot, or its own.
-fn require_visible(access: &TableAccess, key: &[u8], cx: &Context) -> Result<()> {
-    let (statement, tree) = (cx.statement(), access.tree());
-    let version = |row: Option<Bytes>| row.as_deref().map(version_of).transpose();
-    if statement.snapshot_has(tree, key)?.is_some()
-        && version(statement.get(tree, key)?)? != version(statement.get_latest(tree, key)?)?
-    {
-        return Err(concurrent_update());
-    }
-    Ok(())
-}
-
-/// Locks the row that holds `key` for DO UPDATE, and reads its newest version into `row`.
-fn lock_existing(
-    access: &TableAccess,
-    arbiter: UniqueKey,
-    key: Bytes,
-    mode: RowLockMode,
-    row: &mut Row,
-    cx: &Context,
-) -> Result<TargetRow> {
-    let statement = cx.statement();
-    let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
-    let key = match arbiter {
-        UniqueKey::Primary => key,
-        UniqueKey::Index(position) => {
-            let value = statement.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?;
-            Bytes::copy_from_slice(access.indexes()[position].row_key(&key, &value)?)
-        }
-    };
-    let locked = statement.lock_row(access.tree(), &key, mode, WaitPolicy::Block)?;
-    if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
-        let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
-        return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
-            "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
-        ));
-    }
-    let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
-    access.codec().decode_all(&bytes, statement, row)?;
-    Ok(TargetRow { key, version: version_of(&bytes)?, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
 }

@@ -11,7 +11,7 @@ use alluvium_types::{Datum, Row};
 use super::recheck::{concurrent_update, passes_recheck};
 use crate::hierarchy::Members;
 use crate::operators::{Factory, Node, Operator};
-use crate::table::{ColumnDecoder, ForeignKeyAccess, Located, TableAccess, decode_columns, version_of};
+use crate::table::{ColumnDecoder, Located, TableAccess, decode_columns, version_of};
 use crate::{CompiledExpr, Context};
 
 pub(crate) struct LockTargetCode {
@@ -23,7 +23,6 @@ pub(crate) struct LockTargetCode {
     pub(crate) columns: Vec<usize>,
     /// Read these columns of a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
-    pub(crate) referenced: Vec<Arc<ForeignKeyAccess>>,
     /// Present if the locator names the descendant that stores the row.
     pub(crate) members: Option<Box<Members>>,
 }
@@ -43,10 +42,8 @@ impl LockTargetCode {
         let member = members.open(table, cx)?;
         let columns = self.columns.iter().map(|column| member.position(*column)).collect::<Result<Vec<_>>>()?;
         let access = member.writer.shared_access().clone();
-        let referenced =
-            if self.mode == RowLockMode::Exclusive { member.writer.referenced().to_vec() } else { Vec::new() };
         let decoders = access.codec().decoders(&columns, &[]);
-        Ok(Some((Self { decoders, access, columns, referenced, members: None, ..*self }, locator)))
+        Ok(Some((Self { decoders, access, columns, members: None, ..*self }, locator)))
     }
 }
 
@@ -108,27 +105,8 @@ impl LockRowsCode {
                     changed = true;
                 }
             }
-            if !target.referenced.is_empty() && !self.lock_keys(target, row, cx)? {
-                return Ok(false);
-            }
         }
         if changed { passes_recheck(&self.recheck, row, cx) } else { Ok(true) }
-    }
-
-    /// Keeps new references to a row away, as its deletion would.
-    fn lock_keys(&self, target: &LockTargetCode, row: &[Datum], cx: &Context) -> Result<bool> {
-        let mut whole = vec![Datum::Null; target.access.table().columns.len()];
-        for (column, value) in target.columns.iter().zip(&row[target.columns_at..]) {
-            whole[*column] = value.clone();
-        }
-        for constraint in &target.referenced {
-            let Some(key) = constraint.key_of_parent(&whole)? else { continue };
-            let locked = constraint.lock(cx.write_context(), &key, RowLockMode::Exclusive, self.wait);
-            if !locked.map_err(|error| self.name_relation(error, target))? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     #[cold]

@@ -1,7 +1,6 @@
 //! MERGE.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{RowLockMode, WaitPolicy};
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::functions::member_locator_of;
@@ -10,7 +9,7 @@ use alluvium_types::{Datum, Row};
 use super::modify::{Changes, Command};
 use super::recheck::passes_recheck;
 use crate::operators::{Operator, eval_into, passes};
-use crate::row_writer::{Assignments, TargetRow, TargetState};
+use crate::row_writer::{Assignments, Intent, TargetRow, TargetState};
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
@@ -65,7 +64,7 @@ impl Command for MergeCode {
         let mut output = Output { writer, changes, columns, new: Row::new() };
         while input.next(cx, &mut row)? {
             cx.poll()?;
-            let matched = if row[columns].is_null() { Matched::Gone } else { self.lock(writer, &mut row, cx)? };
+            let matched = if row[columns].is_null() { Matched::Gone } else { self.lock(&mut output, &mut row, cx)? };
             match matched {
                 Matched::Left => continue,
                 Matched::Row(target, action) => {
@@ -77,9 +76,11 @@ impl Command for MergeCode {
                     alone[columns + 1..].fill(Datum::Null);
                     // Without a source row the recheck tests only the policies. A row that they now hide must meet no clause.
                     if passes_recheck(&self.recheck, &mut alone, cx)?
-                        && let Some(action) = self.change_anew(writer, &target, &alone, cx)?
+                        && let Some(action) = self.change(&mut output, &alone, cx)?
                     {
                         output.change(target, action, &mut alone, cx)?;
+                    } else {
+                        writer.pass_over(&target, cx)?;
                     }
                 }
                 Matched::Gone => {}
@@ -104,6 +105,7 @@ struct Output<'a, 'c> {
 }
 
 impl Output<'_, '_> {
+    /// Takes an action that [`MergeCode::change`] has chosen.
     fn change(&mut self, target: TargetRow, action: &MergeActionCode, row: &mut Row, cx: &Context) -> Result<()> {
         if let MergeActionCode::Update(assignments) = action {
             let is_written = self.writer.update(target, row, assignments, &mut self.new, cx)?;
@@ -156,41 +158,34 @@ impl MergeCode {
         Ok(None)
     }
 
-    /// The action that changes a matched row, with the lock that it takes.
-    fn change(&self, row: &[Datum], cx: &Context) -> Result<Option<(&MergeActionCode, RowLockMode)>> {
-        Ok(self.action(true, row, cx)?.and_then(|action| match action {
-            MergeActionCode::Update(_) => Some((action, RowLockMode::NoKeyUpdate)),
-            MergeActionCode::Delete => Some((action, RowLockMode::Exclusive)),
-            MergeActionCode::Nothing | MergeActionCode::Insert(_) => None,
-        }))
-    }
-
-    /// The action for a locked row that another transaction has updated. DELETE strengthens the lock.
-    fn change_anew(
-        &self,
-        writer: &RowWriter,
-        target: &TargetRow,
-        row: &[Datum],
-        cx: &Context,
-    ) -> Result<Option<&MergeActionCode>> {
-        let Some((action, mode)) = self.change(row, cx)? else { return Ok(None) };
-        if mode == RowLockMode::Exclusive {
-            let storing = target.member.as_ref().map_or(writer, |row| &row.member.writer);
-            cx.statement().lock_row(storing.access().tree(), &target.key, mode, WaitPolicy::Block)?;
+    /// The action that changes a matched row. For an update, `output` gets the new columns.
+    fn change(&self, output: &mut Output<'_, '_>, row: &[Datum], cx: &Context) -> Result<Option<&MergeActionCode>> {
+        let action = self.action(true, row, cx)?;
+        if let Some(MergeActionCode::Update(assignments)) = action {
+            output.writer.assign(row, assignments, &mut output.new, cx)?;
         }
-        Ok(Some(action))
+        Ok(action.filter(|action| matches!(action, MergeActionCode::Update(_) | MergeActionCode::Delete)))
     }
 
     /// Locks the row of the table that `row` matches and brings its columns up to date.
-    fn lock(&self, writer: &RowWriter, row: &mut Row, cx: &Context) -> Result<Matched<'_>> {
-        let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
-        match writer.lock(&self.decoders, row, mode, cx)? {
+    fn lock(&self, output: &mut Output<'_, '_>, row: &mut Row, cx: &Context) -> Result<Matched<'_>> {
+        let Some(action) = self.change(output, row, cx)? else { return Ok(Matched::Left) };
+        let writer = output.writer;
+        let intent = match action {
+            MergeActionCode::Update(assignments) => Intent::Update(assignments, &output.new),
+            _ => Intent::Delete,
+        };
+        match writer.lock(&self.decoders, row, intent, cx)? {
             TargetState::Unchanged(target) => Ok(Matched::Row(target, action)),
-            TargetState::Updated(target) if passes_recheck(&self.recheck, row, cx)? => Ok(self
-                .change_anew(writer, &target, row, cx)?
-                .map_or(Matched::Left, |action| Matched::Row(target, action))),
+            TargetState::Updated(target) if passes_recheck(&self.recheck, row, cx)? => {
+                match self.change(output, row, cx)? {
+                    Some(action) => Ok(Matched::Row(target, action)),
+                    None => writer.pass_over(&target, cx).map(|()| Matched::Left),
+                }
+            }
             TargetState::Updated(target) if self.by_source => Ok(Matched::Separated(target)),
-            TargetState::Updated(_) | TargetState::Deleted => Ok(Matched::Gone),
+            TargetState::Updated(target) => writer.pass_over(&target, cx).map(|()| Matched::Gone),
+            TargetState::Deleted => Ok(Matched::Gone),
             TargetState::AlreadyWritten => {
                 let message = "MERGE command cannot affect row a second time";
                 Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)

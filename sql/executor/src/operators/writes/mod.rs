@@ -1,5 +1,6 @@
 //! Operators that write or lock rows.
 
+mod arbiters;
 pub(crate) mod delete;
 pub(crate) mod insert;
 pub(crate) mod lock_rows;

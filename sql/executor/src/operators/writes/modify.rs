@@ -123,7 +123,9 @@ impl<C: Command> Operator for Modify<C> {
                     command.run(&mut input, writer, &mut changes, cx)
                 }
             };
-            cx.with_ordered_changes(|| writer.has_triggers_between_rows(), || cx.with_postponed_rows(write))?;
+            let has_triggers = writer.has_triggers_between_rows();
+            let may_be_observed = has_triggers || cx.calls_volatile_routine || cx.has_several_writers;
+            cx.with_ordered_changes(may_be_observed, || cx.with_postponed_rows(writer, may_be_observed, write))?;
             writer.end_statement(cx)?;
             self.complete = true;
         }

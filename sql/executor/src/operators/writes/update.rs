@@ -1,7 +1,6 @@
 //! UPDATE.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::RowLockMode;
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
 use alluvium_types::Row;
@@ -9,7 +8,7 @@ use alluvium_types::Row;
 use super::modify::{Changes, Command};
 use super::recheck::passes_recheck;
 use crate::operators::Operator;
-use crate::row_writer::{Assignments, TargetState};
+use crate::row_writer::{Assignments, Intent, TargetState};
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, RowWriter};
 
@@ -29,10 +28,18 @@ impl Command for UpdateCode {
         let (mut row, mut new) = (Row::new(), Row::new());
         while input.next(cx, &mut row)? {
             cx.poll()?;
-            let target = match writer.lock(&self.decoders, &mut row, RowLockMode::NoKeyUpdate, cx)? {
+            writer.assign(&row, &self.assignments, &mut new, cx)?;
+            let target = match writer.lock(&self.decoders, &mut row, Intent::Update(&self.assignments, &new), cx)? {
                 TargetState::Unchanged(target) => target,
-                TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => target,
-                TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
+                TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => {
+                    writer.assign(&row, &self.assignments, &mut new, cx)?;
+                    target
+                }
+                TargetState::Updated(target) => {
+                    writer.pass_over(&target, cx)?;
+                    continue;
+                }
+                TargetState::Deleted | TargetState::AlreadyWritten => continue,
             };
             if !writer.update(target, &row, &self.assignments, &mut new, cx)? {
                 continue;

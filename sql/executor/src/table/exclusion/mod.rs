@@ -1,7 +1,8 @@
 //! EXCLUDE constraints: no two rows for which all operators of the constraint are true.
 //!
 //! The index accepts any rows. A writer reserves its values, so rows that conflict are
-//! written by one transaction at a time. When the statement ends, or the transaction if the constraint is deferred, the index is
+//! written by one transaction at a time. Under a deferrable constraint, a writer that would have to wait reserves them at its check.
+//! When the statement ends, or the transaction if the constraint is deferred, the index is
 //! searched at the newest snapshot. A writer that changes a row marks its values with a lock, so that a check which finds them
 //! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for a reservation.
 
@@ -11,7 +12,7 @@ mod reservation;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
+use alluvium_base::store::{Direction, KeyClaim, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
 use alluvium_base::usage::{Counter, Meter};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
@@ -24,7 +25,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::constraint::may_read_key;
-use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RunContext, format_row_values};
+use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RunContext, WrittenKey, format_row_values};
 use crate::tally::index_path;
 
 impl IndexAccess {
@@ -187,18 +188,21 @@ impl Exclusion {
         Ok(())
     }
 
-    /// For a key WITHOUT OVERLAPS: the periods of the rows that conflict with some values.
-    pub(super) fn overlapping(&self, context: &RunContext<'_>, values: &[Datum]) -> Result<Vec<Span>> {
-        let mut spans = Vec::new();
-        self.search(context, values, context.eval, &mut |_, found| {
+    /// For a key WITHOUT OVERLAPS: visits the keys and the periods of the rows that conflict with some values.
+    pub(super) fn for_each_overlapping(
+        &self,
+        context: &RunContext<'_>,
+        values: &[Datum],
+        visit: &mut dyn FnMut(&[u8], &[Span]) -> Result<()>,
+    ) -> Result<()> {
+        self.search(context, values, context.eval, &mut |key, found| {
             if let Some(Datum::Range(period)) = found.last()
                 && self.conflict(values, &found, context.eval)?
             {
-                spans.extend_from_slice(&period.spans);
+                visit(key, &period.spans)?;
             }
             Ok(false)
-        })?;
-        Ok(spans)
+        })
     }
 
     /// The entries of an index by value that have these values.
@@ -274,22 +278,57 @@ impl Exclusion {
         }
     }
 
-    /// The key of a row that a row which is about to be inserted would conflict with. Its values stay reserved.
-    pub(crate) fn arbitrate(
-        &self,
-        context: &RunContext<'_>,
-        row: &[Datum],
-        eval: &EvalContext,
-    ) -> Result<Option<Bytes>> {
-        let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(None) };
-        self.index.reserve_excluded(&values, context.statement, eval)?;
-        let found = self.settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.1])?;
+    /// A row that conflicts with some values at the newest snapshot.
+    fn find_newest(&self, context: &RunContext<'_>, values: &[Datum]) -> Result<Option<Bytes>> {
+        let newest = context.statement.transaction().begin(StatementMode::at_newest_of(context.table.tree))?;
+        let found = self.find(&RunContext { statement: &newest, ..*context }, values, &[], context.eval)?;
+        newest.finish();
         Ok(found.map(|(key, _)| key))
     }
 
+    /// Reserves the values of a row that is about to be inserted, without waiting. [`KeyClaim::Taken`] has the key of a row that it
+    /// would conflict with. Unless the values are free, the caller must give the reservation back.
+    pub(crate) fn arbitrate(&self, context: &RunContext<'_>, row: &[Datum]) -> Result<KeyClaim> {
+        let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(KeyClaim::Free) };
+        if !self.index.reserve_excluded(&values, context.statement, context.eval, WaitPolicy::Skip)? {
+            return Ok(KeyClaim::Busy);
+        }
+        let Some(key) = self.find_newest(context, &values)? else { return Ok(KeyClaim::Free) };
+        let is_settled = context.statement.wait_for_writer(context.table.tree, &key, WaitPolicy::Skip)?;
+        Ok(if is_settled { KeyClaim::Taken(key) } else { KeyClaim::Busy })
+    }
+
+    /// Waits for the transactions that have made [`Exclusion::arbitrate`] answer [`KeyClaim::Busy`], and holds nothing meanwhile.
+    pub(crate) fn wait_for_writers(&self, context: &RunContext<'_>, row: &[Datum]) -> Result<()> {
+        let statement = context.statement;
+        let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(()) };
+        let reserve = || self.index.reserve_excluded(&values, statement, context.eval, WaitPolicy::Block);
+        statement.keep_locks_if(&mut || reserve().map(|_| false))?;
+        if let Some(key) = self.find_newest(context, &values)? {
+            statement.wait_for_writer(context.table.tree, &key, WaitPolicy::Block)?;
+        }
+        Ok(())
+    }
+
+    /// Reserves values that were written without a reservation. If no row has them any more, it returns false instead.
+    fn reserve_written(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<bool> {
+        let Some(values) = self.index.decode_excluded(key) else { return Ok(false) };
+        let mut has_row = false;
+        self.search(context, &values, eval, &mut |_, found| {
+            has_row = self.index.excluded_key(&found)? == key;
+            Ok(has_row)
+        })?;
+        Ok(has_row && self.index.reserve_excluded(&values, context.statement, eval, WaitPolicy::Block)?)
+    }
+
     /// 23P01 if a row still has values that were written, and conflicts with another. `context` is at the newest snapshot.
-    pub fn check_written(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<()> {
-        if self.find_pair(context, key, eval)?.is_none() {
+    pub fn check_written(&self, context: &RunContext<'_>, written: &WrittenKey, eval: &EvalContext) -> Result<()> {
+        let key = &written.key[..];
+        let may_conflict = match written.is_reserved {
+            true => self.find_pair(context, key, eval)?.is_some(),
+            false => self.reserve_written(context, key, eval)?,
+        };
+        if !may_conflict {
             return Ok(());
         }
         let pair =

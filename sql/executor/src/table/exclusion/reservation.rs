@@ -10,7 +10,7 @@ use std::cell::LazyCell;
 use std::ops::Bound;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyRange, Reservation, Statement};
+use alluvium_base::store::{KeyRange, Reservation, Statement, WaitPolicy};
 use alluvium_catalog::access_method::{IndexCondition, IndexReader};
 use alluvium_types::Datum;
 use alluvium_types::functions::{EvalContext, Intrinsic};
@@ -24,9 +24,16 @@ const GROUP_BYTES: usize = 8;
 
 impl IndexAccess {
     /// Waits for the other transactions that have written values which conflict with these, and keeps out further ones.
-    pub(crate) fn reserve_excluded(&self, values: &[Datum], statement: &Statement, eval: &EvalContext) -> Result<()> {
+    /// False only with [`WaitPolicy::Skip`].
+    pub(crate) fn reserve_excluded(
+        &self,
+        values: &[Datum],
+        statement: &Statement,
+        eval: &EvalContext,
+        wait: WaitPolicy,
+    ) -> Result<bool> {
         if statement.is_own_tree(self.tree()) {
-            return Ok(());
+            return Ok(true);
         }
         let (value, group) =
             (self.excluded_key(values)?, Sha256::digest(self.key_of(values, |operator| operator == "=")?));
@@ -40,13 +47,9 @@ impl IndexAccess {
             let operators = (*operators).as_ref().map_err(Clone::clone)?;
             self.decode_excluded(other).map_or(Ok(true), |other| self.excludes(operators, values, &other, eval))
         };
-        statement.reserve(&Reservation {
-            tree: self.tree(),
-            value: &value,
-            keys: &keys,
-            rivals: &rivals,
-            conflicts: &conflicts,
-        })
+        let request =
+            Reservation { tree: self.tree(), value: &value, keys: &keys, rivals: &rivals, conflicts: &conflicts };
+        statement.reserve(&request, wait)
     }
 
     /// The terms of some values, and ranges that have a term of all values that overlap with them.

@@ -1,24 +1,20 @@
-//! [`ForeignKeyAccess`]: lookup and locking of the referenced keys of one FOREIGN KEY.
+//! [`ForeignKeyAccess`]: the referenced keys of one FOREIGN KEY, and the errors of its violations.
 //!
-//! **Locks.** A reference holds a *key lock*: a row lock, shared, on the referenced key with [`KEY_LOCK`] behind it. A
-//! statement that removes the key (DELETE, an UPDATE of its columns, FOR UPDATE) holds it exclusively, beside the row's own lock. An
-//! UPDATE of other columns does not meet it, as FOR KEY SHARE and FOR NO KEY UPDATE do not meet in Postgres: without that,
-//! two transactions that insert children and then update their common parent would deadlock.
-//!
-//! With the key lock held, the newest version of the key decides. Under REPEATABLE READ the snapshot must have the key, too.
+//! A check locks the referenced row FOR KEY SHARE, as in PostgreSQL ([`KeyPlace`]). A statement that removes a referenced key holds the
+//! row's lock in the strongest mode, so the two never pass each other. An UPDATE of other columns does not meet the check.
 
 mod period;
+mod place;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, Transaction, WaitPolicy};
-use alluvium_base::usage::{AccessPath, Counter, Meter};
+use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, WaitPolicy};
+use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use alluvium_planner::plan::ForeignKeyLink;
-use alluvium_storage::TreeId;
 use alluvium_types::cast::cast;
 use alluvium_types::codec::key_is_exact;
 use alluvium_types::functions::EvalContext;
@@ -27,24 +23,20 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 pub use period::PeriodReference;
+pub use place::KeyPlace;
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
 use super::exclusion::Exclusion;
 use super::index::{Entry, IndexAccess};
 use super::version_of;
-use super::write_context::WriteContext;
-
-/// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that
-/// need not have been.
-const KEY_LOCK: &[u8] = b"\0foreign key";
 
 /// A FOREIGN KEY between two tables as they are now.
 #[derive(Debug)]
 pub struct ForeignKeyAccess {
     constraint: ForeignKey,
     child: Arc<Table>,
-    parent: TableAccess,
+    parent: Arc<TableAccess>,
     key: UniqueKey,
     /// With PERIOD: the referenced key, which is WITHOUT OVERLAPS.
     period: Option<Exclusion>,
@@ -52,15 +44,6 @@ pub struct ForeignKeyAccess {
     partition: Option<(Arc<Table>, Vec<usize>)>,
     /// The same constraint to each partition that has been searched.
     parts: Mutex<HashMap<Oid, Arc<ForeignKeyAccess>>>,
-}
-
-/// The place of a referenced key: in the referenced table, or in the partition that it belongs to.
-#[derive(Default)]
-pub struct KeyPlace<'a> {
-    /// `None` if no partition can have the key.
-    entry: Option<(TreeId, Cow<'a, [u8]>)>,
-    path: AccessPath,
-    is_primary: bool,
 }
 
 /// The key that a referencing row requires.
@@ -79,7 +62,7 @@ pub enum Wanted {
 impl ForeignKeyAccess {
     /// The access to a constraint of `child` that refers to `parent`.
     pub fn new(constraint: &ForeignKey, child: &Arc<Table>, parent: &Arc<Table>, eval: &EvalContext) -> Result<Self> {
-        // Keys are locked and looked up in the newest trees, whatever the snapshot is.
+        // Keys are looked up in the newest trees, whatever the snapshot is.
         let parent = parent.adapted_from.as_ref().unwrap_or(parent);
         let access = TableAccess::new(parent, eval);
         let primary = parent.primary_key.as_ref().is_some_and(|key| key.oid == constraint.parent_index);
@@ -98,7 +81,7 @@ impl ForeignKeyAccess {
             period: period.transpose()?,
             constraint: constraint.clone(),
             child: Arc::clone(child),
-            parent: access,
+            parent: Arc::new(access),
             key,
             partition: None,
             parts: Mutex::default(),
@@ -126,6 +109,15 @@ impl ForeignKeyAccess {
     /// Positions of the referenced columns in the rows that the statement changes or locks.
     pub fn referenced_columns(&self) -> &[usize] {
         self.partition.as_ref().map_or(&self.constraint.parent_columns, |(_, columns)| columns)
+    }
+
+    /// Whether both are the same constraint between the same versions of the same tables.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let partition = |access: &Self| access.partition.as_ref().map(|(table, _)| Arc::as_ptr(table));
+        self.constraint.oid == other.constraint.oid
+            && Arc::ptr_eq(&self.child, &other.child)
+            && Arc::ptr_eq(self.parent(), other.parent())
+            && partition(self) == partition(other)
     }
 
     pub fn constraint(&self) -> &ForeignKey {
@@ -285,16 +277,6 @@ impl ForeignKeyAccess {
         written.or_else(|| catalog.column_collation(&self.parent().columns[column]))
     }
 
-    /// Takes the key lock until the transaction ends. False only with [`WaitPolicy::Skip`].
-    pub fn lock(&self, context: WriteContext<'_>, key: &[u8], mode: RowLockMode, wait: WaitPolicy) -> Result<bool> {
-        let key = if self.period.is_some() { &key[..period::LOCK_NAME_BYTES] } else { key };
-        let mut name = Vec::with_capacity(key.len() + KEY_LOCK.len());
-        name.extend_from_slice(key);
-        name.extend_from_slice(KEY_LOCK);
-        let tree = self.parent.unique_tree(self.key);
-        context.statement.lock_name(tree, &name, mode, wait)
-    }
-
     /// The place of a key. If the referenced table is partitioned, `values` gives the key's values, and `open` locks a partition and
     /// returns the catalog to read it by. A key with a period has no place.
     pub fn place<'a>(
@@ -353,8 +335,7 @@ impl ForeignKeyAccess {
 
     /// The place of a key in a referenced table that is not partitioned.
     fn own_place<'a>(&self, key: Option<Cow<'a, [u8]>>) -> KeyPlace<'a> {
-        let entry = key.map(|key| (self.parent.unique_tree(self.key), key));
-        KeyPlace { entry, path: self.path(), is_primary: self.key == UniqueKey::Primary }
+        key.map_or_else(KeyPlace::default, |key| KeyPlace::new(&self.parent, self.key, key))
     }
 
     /// The same constraint to a partition of the referenced table.
@@ -380,10 +361,7 @@ impl ForeignKeyAccess {
             return Ok(());
         }
         let Some(entry) = statement.get(self.parent.unique_tree(self.key), key)? else { return Ok(()) };
-        let mut row_key = Bytes::copy_from_slice(match self.key {
-            UniqueKey::Primary => key,
-            UniqueKey::Index(position) => self.parent.indexes()[position].row_key(key, &entry)?,
-        });
+        let mut row_key = Bytes::copy_from_slice(self.parent.row_key_of(self.key, key, &entry)?);
         let tree = self.parent.tree();
         let Some(row) = statement.get(tree, &row_key)? else { return Ok(()) };
         let origin = version_of(&row)?.origin;
@@ -445,55 +423,4 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
 
 fn concurrent_update() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
-}
-
-impl KeyPlace<'_> {
-    /// Adds the key to a batch.
-    pub fn add_to(&self, keys: &mut KeyBatch) {
-        self.entry.iter().for_each(|(tree, key)| keys.push(*tree, key));
-    }
-
-    /// Whether a row has the key as a statement sees it.
-    pub fn exists_at(&self, statement: &Statement) -> Result<bool> {
-        self.entry.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
-    }
-
-    /// [`KeyPlace::is_visible`] as a search of an execution. Returns the path on which the key is found.
-    pub(crate) fn find(&self, cx: &crate::Context) -> Result<Option<AccessPath>> {
-        if self.entry.is_none() {
-            return Ok(None);
-        }
-        let is_found = cx.tally.in_key(self.path, self.is_primary, || self.is_visible(&**cx.statement()))?;
-        cx.tally.count_lookup(self.path, is_found);
-        Ok(is_found.then_some(self.path))
-    }
-
-    /// Whether a row has the key now, as a search that follows an execution. The key lock is held.
-    pub fn find_later(&self, transaction: &dyn Transaction) -> Result<bool> {
-        if self.entry.is_none() {
-            return Ok(false);
-        }
-        let (mut meter, search) = (Meter::of_scan(transaction.interrupt(), self.path), || self.is_visible(transaction));
-        let is_found = if self.is_primary { meter.in_table(search) } else { meter.in_index(search) }?;
-        meter.counters[Counter::Returned] = is_found.into();
-        meter.counters[Counter::Fetched] = is_found.into();
-        Ok(is_found)
-    }
-
-    /// Whether a row has the key now, which was not added after the snapshot of a REPEATABLE READ transaction. The key lock is held.
-    fn is_visible(&self, transaction: &dyn Transaction) -> Result<bool> {
-        let Some((tree, key)) = &self.entry else { return Ok(false) };
-        // The snapshot comes first: SERIALIZABLE records the absence of a key there.
-        Ok(transaction.snapshot_has(*tree, key)? != Some(false) && transaction.get_latest(*tree, key)?.is_some())
-    }
-
-    /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
-    pub fn check_concurrent_removal(&self, transaction: &dyn Transaction) -> Result<()> {
-        if let Some((tree, key)) = &self.entry
-            && transaction.snapshot_has(*tree, key)? == Some(true)
-        {
-            return Err(concurrent_update());
-        }
-        Ok(())
-    }
 }

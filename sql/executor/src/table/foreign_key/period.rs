@@ -1,22 +1,20 @@
 //! Foreign keys with PERIOD: the referenced rows that have a row's other values must cover its period together.
 //!
-//! No single row is referenced, so the key lock is named by those other values alone. A writer that removes one period therefore
-//! waits for the writers of references to any period with the same values.
+//! A check locks every referenced row that overlaps the period. The rows of one key never overlap each other, so the transaction
+//! that removes a row can tell by itself which part of that row's period is no longer covered.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::StatementMode;
+use alluvium_base::store::{StatementMode, WaitPolicy};
 use alluvium_catalog::{Catalog, Oid};
+use alluvium_storage::TreeId;
 use alluvium_types::range::Ranges;
 use alluvium_types::{Datum, Row};
-use sha2::{Digest, Sha256};
+use hashbrown::HashSet;
 
 use super::{ForeignKeyAccess, concurrent_update};
 use crate::table::{Exclusion, RunContext};
-
-/// The length of the part of a key that names its lock.
-pub(super) const LOCK_NAME_BYTES: usize = 32;
 
 /// The values of a reference, with the table or partition that has the rows for them, if there is one.
 pub struct PeriodReference<'a> {
@@ -37,14 +35,12 @@ impl ForeignKeyAccess {
         key.index().columns().iter().map(|key| value(key.column)).collect()
     }
 
-    /// [`ForeignKeyAccess::key_of_values`]: the name of the lock, then all values. No tree has such a key.
+    /// [`ForeignKeyAccess::key_of_values`]: all values. No tree has such a key.
     pub(super) fn period_key(&self, key: &Exclusion, values: &[Datum]) -> Result<Option<Vec<u8>>> {
         if values.iter().any(Datum::is_null) {
             return Ok(None);
         }
-        let values = self.in_index_order(key, values);
-        let name = Sha256::digest(key.index().excluded_key(&values[..values.len() - 1])?);
-        Ok(Some([&name[..], &key.index().excluded_key(&values)?].concat()))
+        key.index().excluded_key(&self.in_index_order(key, values)).map(Some)
     }
 
     /// A reference with these values of the referenced columns, none of them NULL. `open` is as in [`ForeignKeyAccess::place`].
@@ -64,28 +60,46 @@ impl ForeignKeyAccess {
 
 impl PeriodReference<'_> {
     /// The parts of the period that no referenced row covers at the snapshot of `context`, whose table is not used.
-    fn gaps(&self, context: &RunContext<'_>) -> Result<Ranges> {
+    /// `on_row` is given the tree and the key of each row that covers a part.
+    fn gaps(&self, context: &RunContext<'_>, on_row: &mut dyn FnMut(TreeId, &[u8]) -> Result<()>) -> Result<Ranges> {
         let access = self.part.as_deref().unwrap_or(self.root);
-        match access.period.as_ref().filter(|_| !access.parent().is_partitioned()) {
-            Some(key) => {
-                let context = RunContext { table: access.parent(), ..*context };
-                Ok(self.period.difference(&Ranges::new(self.period.subtype, key.overlapping(&context, &self.values)?)))
-            }
-            None => Ok(Ranges::clone(&self.period)),
-        }
+        let Some(key) = access.period.as_ref().filter(|_| !access.parent().is_partitioned()) else {
+            return Ok(Ranges::clone(&self.period));
+        };
+        let context = RunContext { table: access.parent(), ..*context };
+        let mut covered = Vec::new();
+        key.for_each_overlapping(&context, &self.values, &mut |row_key, spans| {
+            covered.extend_from_slice(spans);
+            on_row(context.table.tree, row_key)
+        })?;
+        Ok(self.period.difference(&Ranges::new(self.period.subtype, covered)))
     }
 
-    /// The gaps after every commit so far. The key lock is held, so they cannot grow.
+    /// The gaps after every commit so far. The rows that cover the rest are locked, so the gaps cannot grow.
     pub fn newest_gaps(&self, context: &RunContext<'_>) -> Result<Ranges> {
-        let newest = context.statement.transaction().begin(StatementMode::at_newest_of(self.root.parent().tree))?;
-        let gaps = self.gaps(&RunContext { statement: &newest, ..*context })?;
-        newest.finish();
-        Ok(gaps)
+        // A row may have changed before its lock was granted, so the search is repeated until it finds only rows that were locked before
+        // it began. Each further round needs a commit that adds a row.
+        let mut locked = HashSet::new();
+        loop {
+            context.statement.interrupt().check()?;
+            let locked_before = locked.len();
+            let newest = context.statement.transaction().begin(StatementMode::at_newest_of(self.root.parent().tree))?;
+            let gaps = self.gaps(&RunContext { statement: &newest, ..*context }, &mut |tree, row_key| {
+                if locked.insert(row_key.to_vec()) {
+                    newest.lock_referenced(tree, row_key, WaitPolicy::Block)?;
+                }
+                Ok(())
+            })?;
+            newest.finish();
+            if locked.len() == locked_before {
+                return Ok(gaps);
+            }
+        }
     }
 
     /// Whether the period is covered at the snapshot of `context`. An empty one never is.
     pub fn is_covered_at(&self, context: &RunContext<'_>) -> Result<bool> {
-        Ok(!self.period.spans.is_empty() && self.gaps(context)?.spans.is_empty())
+        Ok(!self.period.spans.is_empty() && self.gaps(context, &mut |_, _| Ok(()))?.spans.is_empty())
     }
 
     /// Whether the period is covered now, and at the snapshot of a REPEATABLE READ transaction. 40001 if only there.

@@ -4,7 +4,7 @@
 //! an INSERT that is not durable yet. Parents are never deleted.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{RowLockMode, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{KeyClaim, RowLockMode, Store, TableLockMode, WaitPolicy};
 use alluvium_history::Operation;
 
 use super::lists::row;
@@ -14,7 +14,8 @@ use super::transaction::Running;
 const FIRST_PARENT: u64 = 1 << 20;
 /// The table of the parents. No step locks it strongly, so its lock is never handed over.
 const PARENTS: u64 = 2;
-/// The suffix that turns a referenced key into the name of its key lock, as in the executor.
+/// The suffix that turns a referenced key into the name of a lock that no writer of the parent takes. The executor locks the parent's row.
+/// A lock of its own tests more, because the check can then learn of a commit only by its read.
 const KEY_LOCK: &[u8] = b"\0foreign key";
 
 /// Whether an error is the violation of a constraint.
@@ -57,29 +58,34 @@ impl Running<'_, '_> {
         })
     }
 
-    /// Locks a key for a plain INSERT, and fails with 23505 if a row has it.
+    /// Claims a key for a plain INSERT, and fails with 23505 if a row has it.
     fn claim(&mut self, number: u64) -> Result<()> {
         let row = row(number, 0);
         self.operations.push(Operation::Lock);
-        if self.percent(50) {
-            self.transaction.lock_key(self.run.tree(), &row)?;
-        } else if self.transaction.claim_absent(self.run.tree(), &[&row])? {
-            // A batch of rows claims its keys at once, and reads them one by one only to report a duplicate.
+        let tree = self.run.tree();
+        // A batch of rows claims its keys at once, and one by one only if it must wait or has a duplicate.
+        if self.percent(50) && self.transaction.keep_locks_if(&mut || self.transaction.claim_absent(tree, &[&row]))? {
             return Ok(());
         }
+        let claim = self.transaction.claim_key(tree, &row, WaitPolicy::Block)?;
         let found = self.check(number)?;
         self.count(found.is_undurable, |counts| &mut counts.undurable_duplicates);
+        assert_eq!(
+            found.exists,
+            claim != KeyClaim::Free,
+            "parent {number} is never deleted, and a claim keeps it absent"
+        );
         if found.exists {
             return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("key {number} already exists")));
         }
         Ok(())
     }
 
-    /// Locks a key for ON CONFLICT DO NOTHING. If a row has the key, this releases the lock again and returns false.
+    /// Claims a key for ON CONFLICT DO NOTHING. If a row has the key, this holds nothing and returns false.
     fn claim_or_skip(&mut self, number: u64) -> Result<bool> {
         let statement = self.transaction.statement()?;
         statement.keep_locks_if(&mut || {
-            statement.lock_key_for_upsert(self.run.tree(), &row(number, 0))?;
+            statement.claim_key(self.run.tree(), &row(number, 0), WaitPolicy::Block)?;
             let found = self.check(number)?;
             self.count(found.is_undurable, |counts| &mut counts.undurable_conflicts_skipped);
             Ok(!found.exists)

@@ -1,11 +1,15 @@
 //! [`TableAccess`]: the state needed to write to one version of a table.
 
+mod deferrable;
+mod unique_keys;
+
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{RowLockMode, WaitPolicy};
 use alluvium_base::usage::AccessPath;
-use alluvium_catalog::Table;
 use alluvium_catalog::access_method::KeyColumn;
+use alluvium_catalog::{Index, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_storage::row::RowVersion;
@@ -15,6 +19,7 @@ use alluvium_types::functions::{EvalContext, split_locator};
 use alluvium_types::text::quote_identifier;
 use bytes::Bytes;
 
+pub use self::deferrable::WrittenKey;
 use super::built_in_calls::TableCalls;
 use super::codec::{RowCodec, check_key_length, version_of};
 use super::computed::{GeneratedColumns, table_calls};
@@ -237,7 +242,7 @@ impl TableAccess {
     /// Writes a stored row that is in no tree, with its index entries. 23505 on a duplicate.
     pub fn place(&self, context: WriteContext<'_>, key: &[u8], stored: Bytes, row: &[Datum]) -> Result<()> {
         if self.table.primary_key.is_some() {
-            self.claim(context, UniqueKey::Primary, key, row)?;
+            self.require_free(context, UniqueKey::Primary, key, row)?;
         }
         for index in self.indexes.iter().filter(|index| index.cells().is_some()) {
             index.change_vector(context, &self.table, None, Some((key, row, &stored)))?;
@@ -246,14 +251,14 @@ impl TableAccess {
         (0..self.indexes.len()).try_for_each(|position| self.insert_entry(context, position, row, key))
     }
 
-    /// Locks a primary key, and returns whether a row has it. `version` then gets a later revision, and so another `ctid`.
+    /// Claims a primary key, and returns whether a row has it. `version` then gets a later revision, and so another `ctid`.
     fn is_key_taken(&self, context: WriteContext<'_>, key: &[u8], version: &mut RowVersion) -> Result<bool> {
-        let Some(holder) = self.holder(context, UniqueKey::Primary, key)? else { return Ok(false) };
+        let Some(holder) = self.holder(context.statement, UniqueKey::Primary, key)? else { return Ok(false) };
         version.revision = version.revision.max(version_of(&holder)?.revision.wrapping_add(1));
         Ok(true)
     }
 
-    /// Locks the keys of unique indexes that a row gives up or gets, until it meets one that another row has.
+    /// Claims the keys of unique indexes that a row gets, until it meets one that another row has.
     /// An unchecked index counts too, as far as it has the entries: see [`TableAccess::is_taken_over`].
     fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
         for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
@@ -268,17 +273,47 @@ impl TableAccess {
             };
             let (before, after) = (old.map_or(Ok(None), unique_key)?, unique_key(new)?);
             let Some(after) = after.filter(|after| before.as_ref() != Some(after)) else { continue };
-            if let Some(before) = before {
-                self.lock(context, index.tree(), &before)?;
-            }
-            if self.holder(context, UniqueKey::Index(position), &after)?.is_some() {
+            if self.holder(context.statement, UniqueKey::Index(position), &after)?.is_some() {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Replaces the row at `key`, which is `old`. The caller has locked it, exclusively if a key changes. A duplicate is left
+    /// The key and the version that an update gives a row, and whether another row has one of its new unique keys. The keys that it
+    /// finds free stay claimed.
+    pub(crate) fn successor(
+        &self,
+        context: WriteContext<'_>,
+        (key, old_version): (&[u8], RowVersion),
+        old: &[Datum],
+        new: &[Datum],
+    ) -> Result<(Written, bool)> {
+        let mut new_key = Vec::with_capacity(key.len());
+        if !self.primary_key(new, &mut new_key)? {
+            new_key.extend_from_slice(key);
+        }
+        let moved = new_key != key;
+        let own = self.new_version(context.eval)?;
+        let mut version =
+            RowVersion { writer: own.writer, revision: old_version.revision.wrapping_add(1), ..old_version };
+        if moved {
+            version.revision = version.revision.max(own.revision);
+        }
+        let is_blocked = moved && self.is_key_taken(context, &new_key, &mut version)?
+            || self.is_entry_taken(context, Some(old), new)?;
+        Ok((Written { key: new_key.into(), version, unplaced: None }, is_blocked))
+    }
+
+    /// Records that a row gets another primary key, which is claimed. The row's lock goes with it: a transaction that reaches the new key
+    /// must wait until the move has been published.
+    pub(crate) fn note_move(&self, context: WriteContext<'_>, from: &[u8], to: &[u8]) -> Result<()> {
+        context.statement.lock_name(self.table.tree, to, RowLockMode::Delete, WaitPolicy::Block)?;
+        context.statement.note_move(self.table.tree, from, to);
+        Ok(())
+    }
+
+    /// Replaces the row at `key`, which is `old`. The caller has locked it for the write. A duplicate is left
     /// [unplaced](Written::unplaced), and the caller then notes its move.
     /// Index entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
     pub fn update(
@@ -294,27 +329,19 @@ impl TableAccess {
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
             long.release(self.table.out_of_line, context.statement, gone)?;
         }
-        let mut new_key = Vec::with_capacity(key.len());
-        if !self.primary_key(new, &mut new_key)? {
-            new_key.extend_from_slice(key);
-        }
+        let (Written { key: new_key, version, .. }, is_blocked) =
+            self.successor(context, (key, old_version), old, new)?;
         let moved = new_key != key;
-        let own = self.new_version(context.eval)?;
-        let mut version =
-            RowVersion { writer: own.writer, revision: old_version.revision.wrapping_add(1), ..old_version };
         if moved {
-            version.revision = version.revision.max(own.revision);
             context.eval.session.note_removed_row(old_version)?;
         }
-        let is_blocked = moved && self.is_key_taken(context, &new_key, &mut version)?
-            || self.is_entry_taken(context, Some(old), new)?;
         let stored = self.stored(context, new, version, &long)?;
         if is_blocked {
             self.delete(context, key, (old, OutOfLineValues::default()))?;
-            return Ok(Written { key: new_key.into(), version, unplaced: Some(stored) });
+            return Ok(Written { key: new_key, version, unplaced: Some(stored) });
         }
         if moved {
-            context.statement.note_move(self.table.tree, key, &new_key);
+            self.note_move(context, key, &new_key)?;
             context.statement.delete(self.table.tree, key)?;
         }
         for index in self.indexes.iter().filter(|index| index.cells().is_some()) {
@@ -336,10 +363,9 @@ impl TableAccess {
             let before = index.entry_key(context.eval, old, key, &mut old_entry)?;
             let after = index.entry_key(context.eval, new, &new_key, &mut new_entry)?;
             if before == after && old_entry == new_entry {
-                // The value names the row, which may have moved, and holds the included columns. The row's lock protects those:
-                // waiting for the key as well would deadlock with ON CONFLICT, which locks the key first.
+                // The value names the row, which may have moved, and holds the included columns. The row's lock protects those.
                 if moved && after == Entry::Exclusive {
-                    self.lock(context, index.tree(), &new_entry)?;
+                    Self::lock_entry(context.statement, index, &new_entry)?;
                 }
                 let value = index.entry_value(after, new, &new_key);
                 if value != index.entry_value(before, old, key) {
@@ -353,7 +379,7 @@ impl TableAccess {
                 context.statement.put(index.tree(), &new_entry, Bytes::copy_from_slice(&value))?;
             }
         }
-        Ok(Written { key: new_key.into(), version, unplaced: None })
+        Ok(Written { key: new_key, version, unplaced: None })
     }
 
     /// Deletes the row at `key`, which the caller has locked and which is `row`.
@@ -407,7 +433,7 @@ impl TableAccess {
             Entry::Absent => return Ok(()),
             Entry::Shared | Entry::SharedAbbreviated => {}
             Entry::Exclusive => {
-                self.lock(context, index.tree(), entry)?;
+                Self::lock_entry(context.statement, index, entry)?;
                 if index.index().is_unchecked() && self.is_taken_over(context, index, entry)? {
                     return Ok(());
                 }
@@ -435,26 +461,10 @@ impl TableAccess {
         let index = &self.indexes[position];
         index.for_each_entry(context.eval, row, row_key, &mut Vec::with_capacity(32), &mut |stands, entry| {
             if stands == Entry::Exclusive {
-                self.claim(context, UniqueKey::Index(position), entry, row)?;
+                self.require_free(context, UniqueKey::Index(position), entry, row)?;
             }
             context.statement.put(index.tree(), entry, Bytes::copy_from_slice(&index.entry_value(stands, row, row_key)))
         })
-    }
-
-    fn lock(&self, context: WriteContext<'_>, tree: TreeId, key: &[u8]) -> Result<()> {
-        if !context.statement.is_own_tree(tree) {
-            context.statement.lock_key(tree, key)?;
-        }
-        Ok(())
-    }
-
-    /// Locks a unique key and checks that no row has it.
-    fn claim(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8], row: &[Datum]) -> Result<()> {
-        match self.holder(context, unique, key)? {
-            None => Ok(()),
-            Some(_) if matches!(unique, UniqueKey::Index(at) if self.indexes[at].index().is_unchecked()) => Ok(()),
-            Some(_) => Err(self.duplicate(unique, row, context.eval)),
-        }
     }
 
     /// 23505 of a row.
@@ -476,25 +486,13 @@ impl TableAccess {
         }
     }
 
-    /// Locks a unique key and answers what stands there now: the row (primary key) or the entry's value (index).
-    /// 40001 if the key is free, but taken in the snapshot.
-    pub(crate) fn holder(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8]) -> Result<Option<Bytes>> {
-        let tree = self.unique_tree(unique);
-        if context.statement.is_own_tree(tree) {
-            return context.statement.get_latest(tree, key);
-        }
-        context.statement.lock_key(tree, key)?;
-        let holder = context.statement.get_latest(tree, key)?;
-        if holder.is_none() {
-            context.statement.check_key_reuse(tree, &[key])?;
-        }
-        Ok(holder)
-    }
-
     /// Positions of the columns that are part of a key that others can refer to: partial indexes and those over expressions
-    /// are none, as in Postgres.
+    /// are none, as in Postgres. Deferrable keys and those WITHOUT OVERLAPS count, although their indexes accept any rows.
     pub(crate) fn unique_columns(&self) -> Vec<usize> {
-        let indexes = self.indexes.iter().filter(|index| index.index().unique && index.is_plain());
+        let is_key = |index: &Index| {
+            index.unique || index.without_overlaps || index.deferral.is_deferrable() && !index.is_exclusion()
+        };
+        let indexes = self.indexes.iter().filter(|index| is_key(index.index()) && index.is_plain());
         let indexed = indexes.flat_map(|index| index.index().columns.iter().map(|column| column.column));
         let mut columns: Vec<usize> = self.key.iter().map(|column| column.column).chain(indexed).collect();
         columns.sort_unstable();

@@ -1,0 +1,127 @@
+//! Claims of unique keys. `sql/base/src/store/row_locks.rs` has their rules.
+//!
+//! A claim is a mode of the key's lock. It is granted before the key is read, so the read decides: no other transaction can put
+//! something at a key that was found free. The claim of a key that is taken is given back before the caller hears of it.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyClaim, RowLockMode, Transaction, WaitPolicy};
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use super::EngineTransaction;
+use crate::lock::{Acquired, LockModes, LockName};
+
+/// The number of claims that are taken before the transaction is told of them.
+const CLAIMS_AT_A_TIME: usize = 64;
+
+impl EngineTransaction {
+    /// [`Transaction::claim_key`], and with a `row_mode` [`Transaction::lock_or_claim`].
+    pub(super) fn claim(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        row_mode: Option<RowLockMode>,
+        wait: WaitPolicy,
+    ) -> Result<KeyClaim> {
+        let outcome = |value: Option<Bytes>| value.map_or(KeyClaim::Free, KeyClaim::Taken);
+        if self.is_own_tree(tree) {
+            return self.get_latest(tree, key).map(outcome);
+        }
+        let name = LockName::row(tree, key);
+        let of_row = row_mode.map_or(LockModes::NONE, LockModes::of_row);
+        let requested = of_row.union(LockModes::CLAIM);
+        let under_earlier_locks = self.dependencies.under_locks();
+        let acquired = self.request_lock(name, requested, wait)?;
+        if acquired == Acquired::Skipped {
+            return Ok(KeyClaim::Busy);
+        }
+        let found = self.get_latest(tree, key);
+        let Some(before) = acquired.modes_before() else { return found.map(outcome) };
+        let kept = match &found {
+            Ok(None) => LockModes::CLAIM,
+            Ok(Some(_)) => of_row,
+            Err(_) => LockModes::NONE,
+        };
+        if kept == LockModes::NONE {
+            self.end_exception_since(under_earlier_locks);
+        }
+        let unneeded = requested.minus(kept).minus(before);
+        if unneeded != LockModes::NONE {
+            self.engine.locks.unlock_modes(self.owner, name, unneeded, self.handover());
+        }
+        if !before.contains(kept) {
+            self.keep_locks(&[(name, acquired)], kept)?;
+        }
+        found.map(outcome)
+    }
+
+    /// [`Transaction::claim_absent`].
+    pub(super) fn claim_all(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        let Some(first) = keys.first() else { return Ok(true) };
+        if !self.is_own_tree(tree) && !self.request_claims(tree, keys)? {
+            return Ok(false);
+        }
+        {
+            let state = self.shared.state.lock();
+            let ends_before = state.overlay.ends_before(tree, first);
+            if let Some(own) = state.trees.own(tree) {
+                if own.loaded.is_none() && ends_before && !tree.is_temporary() {
+                    return Ok(true);
+                }
+                drop(state);
+                return self.none_latest(tree, keys);
+            }
+            if !ends_before {
+                for key in keys {
+                    // Deleted here, and to be inserted again: the tree below has it still.
+                    if state.overlay.latest(tree, key)?.is_some() {
+                        drop(state);
+                        return self.none_latest(tree, keys);
+                    }
+                }
+            }
+        }
+        Ok(self.dependencies.accept(self.engine.sequencer.none_stands(tree, keys)?))
+    }
+
+    /// Takes the claims of keys without reading them. It stops and returns false at a key that has another writer.
+    fn request_claims(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        for keys in keys.chunks(CLAIMS_AT_A_TIME) {
+            let mut taken: SmallVec<[(LockName, Acquired); CLAIMS_AT_A_TIME]> = SmallVec::new();
+            let mut request_all = || -> Result<bool> {
+                for key in keys {
+                    let name = LockName::row(tree, key);
+                    match self.request_lock(name, LockModes::CLAIM, WaitPolicy::Skip)? {
+                        Acquired::Skipped => return Ok(false),
+                        acquired => taken.push((name, acquired)),
+                    }
+                }
+                Ok(true)
+            };
+            let are_granted = request_all();
+            self.keep_locks(&taken, LockModes::CLAIM)?;
+            if !are_granted? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether nothing stands at any of the keys, one by one.
+    fn none_latest(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        for key in keys {
+            if self.get_latest(tree, key)?.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits until a key's lock could be granted in one mode, and takes nothing. False if the request was skipped.
+    pub(super) fn wait_until_free(&self, tree: TreeId, key: &[u8], mode: LockModes, wait: WaitPolicy) -> Result<bool> {
+        let name = LockName::row(tree, key);
+        let is_free = self.engine.locks.wait_until_free(self.owner, name, mode, wait, &self.shared.interrupt)?;
+        Ok(self.dependencies.accept(is_free))
+    }
+}

@@ -1,0 +1,165 @@
+//! [`Arbiters`]: the search of ON CONFLICT for a row that a proposed one conflicts with.
+//!
+//! As in PostgreSQL, the search holds nothing while it waits, and begins again afterwards. If it finds no conflict, the keys of all
+//! arbiters stay claimed, so that the insertion meets none either.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyClaim, LockedRow, RowLockMode, WaitPolicy};
+use alluvium_types::{Datum, Row};
+use bytes::Bytes;
+
+use super::recheck::concurrent_update;
+use crate::Context;
+use crate::row_writer::TargetRow;
+use crate::table::{Exclusion, RunContext, TableAccess, UniqueKey, version_of};
+
+/// The unique keys of ON CONFLICT, for one proposed row.
+pub(super) struct Arbiters<'a> {
+    /// The table that would store the row.
+    pub(super) access: &'a TableAccess,
+    pub(super) keys: &'a [UniqueKey],
+    /// The row as that table would store it.
+    pub(super) row: &'a [Datum],
+    pub(super) cx: &'a Context,
+}
+
+/// The outcome of one search for DO NOTHING.
+enum Search<'a> {
+    Free,
+    /// The key of a conflicting row.
+    Conflict(Bytes),
+    /// Another transaction is writing this value of a unique key.
+    BusyKey(UniqueKey, Vec<u8>),
+    /// Another transaction is writing values that this constraint excludes.
+    BusyExclusion(&'a Exclusion),
+}
+
+impl Arbiters<'_> {
+    /// For DO NOTHING: whether the row conflicts with another, which is left unlocked.
+    pub(super) fn has_conflict(&self, exclusions: &[Exclusion]) -> Result<bool> {
+        let statement = self.cx.statement();
+        // Each further round needs another transaction that writes a conflicting row.
+        loop {
+            self.cx.poll()?;
+            let mut outcome = Search::Free;
+            statement.keep_locks_if(&mut || {
+                outcome = self.search(exclusions)?;
+                Ok(matches!(outcome, Search::Free))
+            })?;
+            match outcome {
+                Search::Free => return Ok(false),
+                Search::Conflict(row_key) => return self.require_visible(&row_key).map(|()| true),
+                Search::BusyKey(unique, key) => {
+                    let claim = || self.access.claim(statement, unique, &key, WaitPolicy::Block);
+                    let mut waited = KeyClaim::Free;
+                    statement.keep_locks_if(&mut || {
+                        waited = claim()?;
+                        Ok(false)
+                    })?;
+                    // A row that is updated all the time would be busy again in the next round.
+                    if let KeyClaim::Taken(value) = waited {
+                        return self.require_visible(self.access.row_key_of(unique, &key, &value)?).map(|()| true);
+                    }
+                }
+                Search::BusyExclusion(exclusion) => {
+                    self.in_context(|context| exclusion.wait_for_writers(context, self.row))?
+                }
+            }
+        }
+    }
+
+    /// Claims the keys and reserves the excluded values of the row, up to the first that is not free.
+    fn search<'e>(&self, exclusions: &'e [Exclusion]) -> Result<Search<'e>> {
+        // Nothing is held before the first claim, so that one may wait.
+        let mut wait = WaitPolicy::Block;
+        for &unique in self.keys {
+            let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? else { continue };
+            let claim = || self.access.claim(self.cx.statement(), unique, &key, wait);
+            match self.counted(unique, claim, |claim| *claim != KeyClaim::Free)? {
+                KeyClaim::Free => wait = WaitPolicy::Skip,
+                KeyClaim::Taken(value) => {
+                    return Ok(Search::Conflict(Bytes::copy_from_slice(self.access.row_key_of(unique, &key, &value)?)));
+                }
+                KeyClaim::Busy => return Ok(Search::BusyKey(unique, key)),
+            }
+        }
+        for exclusion in exclusions {
+            match self.in_context(|context| exclusion.arbitrate(context, self.row))? {
+                KeyClaim::Free => {}
+                KeyClaim::Taken(row_key) => return Ok(Search::Conflict(row_key)),
+                KeyClaim::Busy => return Ok(Search::BusyExclusion(exclusion)),
+            }
+        }
+        Ok(Search::Free)
+    }
+
+    /// For DO UPDATE: locks the row that the proposed one conflicts with, and reads its newest version into `existing`.
+    pub(super) fn lock_conflicting(&self, lock: RowLockMode, existing: &mut Row) -> Result<Option<TargetRow>> {
+        let access = self.access;
+        let statement = self.cx.statement();
+        // The arbiters of DO UPDATE all have the same columns, so a row that is written beside this one is met at the first of them.
+        for &unique in self.keys {
+            let Some(key) = access.unique_key(unique, self.row, self.cx.eval())? else { continue };
+            let lock_or_claim = || access.lock_or_claim(statement, unique, &key, lock);
+            let Some(key) = self.counted(unique, lock_or_claim, Option::is_some)? else { continue };
+            // The lock is held already. Under REPEATABLE READ, this raises 40001 unless the snapshot shows the row's newest version.
+            let locked = statement.lock_row(access.tree(), &key, lock, WaitPolicy::Block)?;
+            if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {
+                return Err(affects_row_twice());
+            }
+            let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
+            let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
+            access.codec().decode_all(&bytes, statement, existing)?;
+            let out_of_line = access.codec().out_of_line(&bytes)?;
+            return Ok(Some(TargetRow { key, version: version_of(&bytes)?, out_of_line, lock, member: None }));
+        }
+        Ok(None)
+    }
+
+    /// Runs the search of a unique key, and counts it in the statistics.
+    fn counted<T>(
+        &self,
+        unique: UniqueKey,
+        search: impl FnOnce() -> Result<T>,
+        is_found: impl Fn(&T) -> bool,
+    ) -> Result<T> {
+        let path = self.access.unique_path(unique);
+        let outcome = self.cx.tally.in_key(path, unique == UniqueKey::Primary, search)?;
+        self.cx.tally.count_lookup(path, is_found(&outcome));
+        Ok(outcome)
+    }
+
+    fn in_context<T>(&self, search: impl FnOnce(&RunContext<'_>) -> T) -> T {
+        let cx = self.cx;
+        search(&RunContext {
+            statement: cx.statement(),
+            table: self.access.table(),
+            work_mem_bytes: cx.exec().work_mem_bytes,
+            spill_space: cx.spill_space(),
+            eval: cx.eval(),
+            on_entry: &|| cx.poll(),
+        })
+    }
+
+    /// 40001 under REPEATABLE READ unless the newest version of a row is that of the snapshot, or the transaction's own. A row that
+    /// the snapshot does not show must not decide what happens.
+    fn require_visible(&self, key: &[u8]) -> Result<()> {
+        let statement = self.cx.statement();
+        let tree = self.access.tree();
+        let version = |row: Option<Bytes>| row.as_deref().map(version_of).transpose();
+        if statement.snapshot_has(tree, key)?.is_some()
+            && version(statement.get(tree, key)?)? != version(statement.get_latest(tree, key)?)?
+        {
+            return Err(concurrent_update());
+        }
+        Ok(())
+    }
+}
+
+#[cold]
+fn affects_row_twice() -> SqlError {
+    let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+    )
+}

@@ -1,0 +1,197 @@
+//! [`TargetRow`]: the stored row that an update or a deletion replaces, and its lock.
+//!
+//! The mode of the lock is chosen before it is requested, so a statement holds nothing of a row while it waits for it. The choice is
+//! PostgreSQL's. Without BEFORE triggers it follows from the new values, and the lock tells at once that the row is being written. With
+//! them it follows from the assigned columns, and the row is merely locked while they run. The lock is raised later only where
+//! PostgreSQL raises it too: if a trigger, or the newer version of the row, leads to the change of a key.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_catalog::TriggerEvent;
+use alluvium_catalog::changes::RowAction;
+use alluvium_storage::row::RowVersion;
+use alluvium_types::{Datum, Row};
+use bytes::Bytes;
+
+use super::{Assignments, MemberRow, RowWriter};
+use crate::Context;
+use crate::table::{ColumnDecoder, Located, OutOfLineValues, decode_columns, version_of};
+
+/// The stored row that an update or a deletion replaces. The transaction holds its lock. A statement that does not write the row
+/// after all gives it to [`RowWriter::pass_over`].
+pub(crate) struct TargetRow {
+    pub(crate) key: Bytes,
+    pub(crate) version: RowVersion,
+    pub(crate) out_of_line: OutOfLineValues,
+    /// The mode in which the statement has locked the row.
+    pub(crate) lock: RowLockMode,
+    /// Present if it is stored in a descendant.
+    pub(crate) member: Option<Box<MemberRow>>,
+}
+
+/// The purpose for which a row is locked.
+#[derive(Clone, Copy)]
+pub(crate) enum Intent<'a> {
+    /// An update to the columns that [`RowWriter::assign`] has computed.
+    Update(&'a Assignments, &'a [Datum]),
+    Delete,
+}
+
+impl Intent<'_> {
+    pub(super) fn action(self) -> RowAction {
+        match self {
+            Self::Update(..) => RowAction::Update,
+            Self::Delete => RowAction::Delete,
+        }
+    }
+}
+
+/// Result of [`RowWriter::lock`].
+pub(crate) enum TargetState {
+    /// The row is as the statement read it.
+    Unchanged(TargetRow),
+    /// Another transaction has updated the row. The input row now has the new values, and its conditions must be tested again.
+    Updated(TargetRow),
+    /// Another transaction has deleted the row.
+    Deleted,
+    /// This statement has already written the row.
+    AlreadyWritten,
+}
+
+impl RowWriter {
+    /// Locks the stored row behind an input row, which begins with the columns that `decoders` read and the row's locator.
+    /// 27000 if a nested statement has written the row.
+    #[inline]
+    pub(crate) fn lock(
+        &self,
+        decoders: &[ColumnDecoder],
+        row: &mut [Datum],
+        intent: Intent<'_>,
+        cx: &Context,
+    ) -> Result<TargetState> {
+        if self.is_view {
+            return Ok(TargetState::Unchanged(TargetRow {
+                key: Bytes::new(),
+                version: RowVersion::FROZEN,
+                out_of_line: OutOfLineValues::default(),
+                lock: RowLockMode::Delete,
+                member: None,
+            }));
+        }
+        if let Some(members) = self.members() {
+            return Self::lock_member(members, decoders, row, intent, cx);
+        }
+        let mode = self.lock_mode(row, intent, cx)?;
+        self.lock_stored(decoders, row, mode, intent.action(), cx)
+    }
+
+    /// The mode in which a row of this writer's own table is locked. `old` begins with its columns, if it is to be updated.
+    #[inline]
+    pub(super) fn lock_mode(&self, old: &[Datum], intent: Intent<'_>, cx: &Context) -> Result<RowLockMode> {
+        let Intent::Update(assignments, new) = intent else {
+            let has_triggers = self.triggers_before(TriggerEvent::Delete).is_some();
+            return Ok(if has_triggers { RowLockMode::Exclusive } else { RowLockMode::Delete });
+        };
+        if self.triggers_before(TriggerEvent::Update).is_some() {
+            return Ok(self.lock_mode_by_columns(assignments));
+        }
+        let changes_key = |new: &[Datum]| assignments.keys.iter().any(|key| !old[*key].is_identical(&new[*key]));
+        let is_generated = |key: &usize| self.access.table().columns[*key].generated.is_some();
+        let is_key_changed = if assignments.keys.iter().any(is_generated) {
+            let mut new = new.to_vec();
+            self.access.generate(&mut new, cx.eval())?;
+            changes_key(&new)
+        } else {
+            changes_key(new)
+        };
+        Ok(if is_key_changed { RowLockMode::Delete } else { RowLockMode::Update })
+    }
+
+    /// The mode for an update whose new values are not known yet: ON CONFLICT DO UPDATE, or one with BEFORE triggers.
+    pub(crate) fn lock_mode_by_columns(&self, assignments: &Assignments) -> RowLockMode {
+        let mode = if assignments.assigns_key() { RowLockMode::Delete } else { RowLockMode::Update };
+        if self.triggers_before(TriggerEvent::Update).is_some() { mode.strength() } else { mode }
+    }
+
+    /// [`RowWriter::lock`] for a row of this writer's own table.
+    #[inline]
+    pub(super) fn lock_stored(
+        &self,
+        decoders: &[ColumnDecoder],
+        row: &mut [Datum],
+        lock: RowLockMode,
+        action: RowAction,
+        cx: &Context,
+    ) -> Result<TargetState> {
+        let access = &*self.access;
+        let statement = cx.statement();
+        let Located { mut key, version, has_out_of_line } = access.locate(&row[decoders.len()])?;
+        Ok(match statement.follow_row(access.tree(), &mut key, version.origin, lock, WaitPolicy::Block)? {
+            LockedRow::Unchanged => {
+                let out_of_line = if has_out_of_line {
+                    let bytes = statement.get(access.tree(), &key)?;
+                    access
+                        .codec()
+                        .out_of_line(&bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?)?
+                } else {
+                    OutOfLineValues::default()
+                };
+                TargetState::Unchanged(TargetRow { key, version, out_of_line, lock, member: None })
+            }
+            LockedRow::Changed(bytes) => {
+                let version = version_of(&bytes)?;
+                let mut latest = Row::new();
+                decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
+                row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
+                row[decoders.len()] = access.locator(&key, version, has_out_of_line);
+                let out_of_line = access.codec().out_of_line(&bytes)?;
+                TargetState::Updated(TargetRow { key, version, out_of_line, lock, member: None })
+            }
+            LockedRow::Deleted => TargetState::Deleted,
+            LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
+            LockedRow::WrittenByLaterStatement => return Err(already_modified(action)),
+            LockedRow::Skipped => return Err(SqlError::internal("a blocking lock request was skipped")),
+        })
+    }
+
+    /// The writer of the table that stores a row.
+    pub(super) fn storing<'a>(&'a self, target: &'a TargetRow) -> &'a Self {
+        target.member.as_ref().map_or(self, |stored| &stored.member.writer)
+    }
+
+    /// Makes the lock of a row of this writer's own table cover `mode`. Every write of a row passes here.
+    #[inline]
+    pub(super) fn raise_lock(&self, target: &TargetRow, mode: RowLockMode, cx: &Context) -> Result<()> {
+        let is_covered = target.lock.strength() >= mode.strength() && (target.lock.is_write() || !mode.is_write());
+        if !is_covered {
+            cx.statement().lock_name(self.access.tree(), &target.key, mode, WaitPolicy::Block)?;
+        }
+        Ok(())
+    }
+
+    /// Leaves a row unwritten. It stays locked, but the checks of its keys no longer wait for this transaction.
+    pub(crate) fn pass_over(&self, target: &TargetRow, cx: &Context) -> Result<()> {
+        if self.is_view || !target.lock.is_write() {
+            return Ok(());
+        }
+        cx.statement().withdraw_write(self.storing(target).access.tree(), &target.key)
+    }
+
+    /// 27000 if a nested statement has written the row since it was locked.
+    pub(super) fn require_unwritten(&self, target: &TargetRow, action: RowAction, cx: &Context) -> Result<()> {
+        let locked = || cx.statement().lock_row(self.access.tree(), &target.key, target.lock, WaitPolicy::Block);
+        if !self.is_view && locked()? == LockedRow::WrittenByLaterStatement {
+            return Err(already_modified(action));
+        }
+        Ok(())
+    }
+}
+
+/// 27000 for a row that a nested statement has written.
+#[cold]
+pub(super) fn already_modified(action: RowAction) -> SqlError {
+    let action = if action == RowAction::Delete { "deleted" } else { "updated" };
+    let message = format!("tuple to be {action} was already modified by an operation triggered by the current command");
+    SqlError::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message)
+        .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+}

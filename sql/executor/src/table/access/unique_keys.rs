@@ -1,0 +1,151 @@
+//! Checks of the unique keys that are not deferrable.
+//!
+//! A check waits for the transactions that are writing the key, or the row that has it. That is PostgreSQL's rule: an update of other
+//! columns counts, and a mere lock does not. While it waits it holds nothing of the key, so the awaited transaction can give the key up
+//! and take it again.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyClaim, RowLockMode, Statement, WaitPolicy};
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+use bytes::Bytes;
+
+use super::{TableAccess, UniqueKey};
+use crate::table::{Entry, IndexAccess, WriteContext};
+
+impl TableAccess {
+    /// The bytes of a row's unique key. `None` if the row needs none: a column is NULL, or the index is partial.
+    pub(crate) fn unique_key(&self, unique: UniqueKey, row: &[Datum], eval: &EvalContext) -> Result<Option<Vec<u8>>> {
+        let mut key = Vec::new();
+        let is_exclusive = match unique {
+            UniqueKey::Primary => self.primary_key(row, &mut key)?,
+            UniqueKey::Index(position) => {
+                self.indexes[position].entry_key(eval, row, &[], &mut key)? == Entry::Exclusive
+            }
+        };
+        Ok(is_exclusive.then_some(key))
+    }
+
+    /// The key of the row that has a unique key, if `value` stands at that key.
+    pub(crate) fn row_key_of<'a>(&self, unique: UniqueKey, key: &'a [u8], value: &'a [u8]) -> Result<&'a [u8]> {
+        match unique {
+            UniqueKey::Primary => Ok(key),
+            UniqueKey::Index(position) => self.indexes[position].row_key(key, value),
+        }
+    }
+
+    /// Claims a unique key. A key counts as taken only once the row that has it has no other writer.
+    pub(crate) fn claim(
+        &self,
+        statement: &Statement,
+        unique: UniqueKey,
+        key: &[u8],
+        wait: WaitPolicy,
+    ) -> Result<KeyClaim> {
+        let tree = self.unique_tree(unique);
+        let mut awaited_entry = None;
+        // Each further round needs a commit that changes the entry.
+        loop {
+            let claim = statement.claim_key(tree, key, wait)?;
+            // The claim of a primary key has waited for the writers of its row.
+            let (KeyClaim::Taken(entry), UniqueKey::Index(_)) = (&claim, unique) else { return Ok(claim) };
+            if awaited_entry.as_ref() == Some(entry) {
+                return Ok(claim);
+            }
+            if !statement.wait_for_writer(self.table.tree, self.row_key_of(unique, key, entry)?, wait)? {
+                return Ok(KeyClaim::Busy);
+            }
+            awaited_entry = Some(entry.clone());
+            statement.interrupt().check()?;
+        }
+    }
+
+    /// Locks the row that has a unique key and returns the row's key, or claims the unique key if no row has it.
+    pub(crate) fn lock_or_claim(
+        &self,
+        statement: &Statement,
+        unique: UniqueKey,
+        key: &[u8],
+        mode: RowLockMode,
+    ) -> Result<Option<Bytes>> {
+        let tree = self.unique_tree(unique);
+        if unique == UniqueKey::Primary {
+            return Ok(statement.lock_or_claim(tree, key, mode)?.map(|_| Bytes::copy_from_slice(key)));
+        }
+        // Each further round needs a commit that takes the key from a row.
+        loop {
+            statement.interrupt().check()?;
+            let Some(entry) = statement.get_latest(tree, key)? else {
+                if statement.claim_key(tree, key, WaitPolicy::Block)? == KeyClaim::Free {
+                    return Ok(None);
+                }
+                continue;
+            };
+            let row_key = self.row_key_of(unique, key, &entry)?;
+            let still_has_key = statement.keep_locks_if(&mut || {
+                statement.lock_name(self.table.tree, row_key, mode, WaitPolicy::Block)?;
+                let Some(now) = statement.get_latest(tree, key)? else { return Ok(false) };
+                Ok(self.row_key_of(unique, key, &now)? == row_key)
+            })?;
+            if still_has_key {
+                return Ok(Some(Bytes::copy_from_slice(row_key)));
+            }
+        }
+    }
+
+    /// Claims a unique key, or returns what stands there now: the row (primary key) or the entry's value (index).
+    /// 40001 if the key is free, but taken in the snapshot.
+    pub(in crate::table) fn holder(
+        &self,
+        statement: &Statement,
+        unique: UniqueKey,
+        key: &[u8],
+    ) -> Result<Option<Bytes>> {
+        let tree = self.unique_tree(unique);
+        let holder = match unique {
+            UniqueKey::Index(at) if self.indexes[at].index().is_unchecked() => {
+                Self::lock_entry(statement, &self.indexes[at], key)?;
+                statement.get_latest(tree, key)?
+            }
+            _ => match self.claim(statement, unique, key, WaitPolicy::Block)? {
+                KeyClaim::Free => None,
+                KeyClaim::Taken(holder) => Some(holder),
+                KeyClaim::Busy => unreachable!("a blocking request is never skipped"),
+            },
+        };
+        if holder.is_none() {
+            statement.check_key_reuse(tree, &[key])?;
+        }
+        Ok(holder)
+    }
+
+    /// Claims a unique key for a row, and returns whether the row may have it.
+    pub(in crate::table) fn may_take(&self, statement: &Statement, unique: UniqueKey, key: &[u8]) -> Result<bool> {
+        let is_unchecked = matches!(unique, UniqueKey::Index(at) if self.indexes[at].index().is_unchecked());
+        Ok(self.holder(statement, unique, key)?.is_none() || is_unchecked)
+    }
+
+    /// Claims a unique key for a row. 23505 if another row has it.
+    pub(super) fn require_free(
+        &self,
+        context: WriteContext<'_>,
+        unique: UniqueKey,
+        key: &[u8],
+        row: &[Datum],
+    ) -> Result<()> {
+        if self.may_take(context.statement, unique, key)? {
+            Ok(())
+        } else {
+            Err(self.duplicate(unique, row, context.eval))
+        }
+    }
+
+    /// Locks the entry of a unique index that is about to be removed or replaced, so that claims of its key wait.
+    pub(super) fn lock_entry(statement: &Statement, index: &IndexAccess, key: &[u8]) -> Result<()> {
+        // An unchecked index may lag behind its table, so a writer of a key need not hold the row that its entry names.
+        if index.index().is_unchecked() {
+            return statement.lock_key(index.tree(), key);
+        }
+        statement.lock_name(index.tree(), key, RowLockMode::Delete, WaitPolicy::Block).map(drop)
+    }
+}
