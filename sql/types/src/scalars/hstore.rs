@@ -12,13 +12,17 @@ struct Reader<'a> {
 
 /// Reads a value.
 pub fn parse(text: &str) -> Result<Jsonb> {
-    let mut reader = Reader { text, rest: text.trim_start() };
+    let mut reader = Reader { text, rest: text.trim_start_matches(is_space) };
     let mut pairs = Vec::new();
     while !reader.rest.is_empty() {
         alluvium_base::supervision::poll()?;
-        let (key, _) = reader.word()?;
+        // An unquoted value may begin with its delimiter, but an unquoted key may not.
+        if reader.rest.starts_with('=') {
+            return Err(reader.invalid());
+        }
+        let (key, _) = reader.word('=')?;
         reader.take("=>")?;
-        let value = match reader.word()? {
+        let value = match reader.word(',')? {
             (value, false) if value.eq_ignore_ascii_case("null") => Draft::Null,
             (value, _) => Draft::String(value.into()),
         };
@@ -44,40 +48,43 @@ impl Reader<'_> {
     }
 
     fn take(&mut self, token: &str) -> Result<()> {
-        self.rest = self.rest.strip_prefix(token).ok_or_else(|| self.invalid())?.trim_start();
+        for expected in token.chars() {
+            self.rest = self.rest.strip_prefix(expected).ok_or_else(|| self.invalid())?;
+        }
+        self.rest = self.rest.trim_start_matches(is_space);
         Ok(())
     }
 
-    /// A key or value, and whether it is quoted.
-    fn word(&mut self) -> Result<(String, bool)> {
+    /// A key or value, and whether it is quoted. Without quotes it ends before white space or the `delimiter`.
+    fn word(&mut self, delimiter: char) -> Result<(String, bool)> {
         let quoted = self.rest.starts_with('"');
-        let (mut word, mut characters) = (String::new(), self.rest.char_indices());
-        if quoted {
-            characters.next();
-        }
+        let mut word = String::new();
+        let mut characters = self.rest.char_indices().skip(usize::from(quoted));
         let end = loop {
             match characters.next() {
-                Some((_, '\\')) => word.push(characters.next().ok_or_else(|| self.invalid())?.1),
-                Some((at, '"')) if quoted => break at + 1,
-                Some((at, character))
-                    if !quoted && (character.is_ascii_whitespace() || matches!(character, ',' | '=')) =>
-                {
-                    break at;
-                }
-                Some((_, character)) => word.push(character),
-                None if quoted => {
-                    self.rest = "";
-                    return Err(self.invalid());
-                }
-                None => break self.rest.len(),
+                Some((_, '\\')) => match characters.next() {
+                    Some((_, escaped)) => word.push(escaped),
+                    None => break None,
+                },
+                Some((at, '"')) if quoted => break Some(at + 1),
+                Some((at, next)) if !quoted && at > 0 && (is_space(next) || next == delimiter) => break Some(at),
+                Some((_, next)) => word.push(next),
+                None if quoted || word.is_empty() => break None,
+                None => break Some(self.rest.len()),
             }
         };
-        if !quoted && end == 0 {
+        let Some(end) = end else {
+            self.rest = "";
             return Err(self.invalid());
-        }
-        self.rest = self.rest[end..].trim_start();
+        };
+        self.rest = self.rest[end..].trim_start_matches(is_space);
         Ok((word, quoted))
     }
+}
+
+/// Whether a character is white space. Spaces outside ASCII are parts of keys and values.
+fn is_space(character: char) -> bool {
+    character.is_ascii_whitespace() || character == '\x0b'
 }
 
 /// The pairs of a value.
