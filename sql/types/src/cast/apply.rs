@@ -70,8 +70,9 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     match to.base {
         B::Int2 | B::Int4 | B::Int8 => to_integer(value, from, to, context),
         B::Float4 => match to_number(value, from) {
-            Some(Datum::Numeric(number)) => narrow(number.to_f64(), !number.is_finite(), Some(&number)),
-            Some(Datum::Float8(number)) => narrow(number, number.is_infinite(), None),
+            // The digits are rounded once. A double in between could fall exactly halfway between two reals.
+            Some(Datum::Numeric(number)) => text::parse_float4(&number.to_string()).map(Datum::Float4),
+            Some(Datum::Float8(number)) => narrow(number),
             Some(number) => number.as_i64().map(|n| Datum::Float4(n as f32)).ok_or_else(|| cannot_cast(from, to)),
             None => from_json_or_text(value, from, to, context),
         },
@@ -204,18 +205,15 @@ fn to_number(value: &Datum, from: DataType) -> Option<Datum> {
     }
 }
 
-fn narrow(double: f64, infinite: bool, number: Option<&Numeric>) -> Result<Datum> {
+/// A double as a real. 22003 if it would become infinite or zero.
+fn narrow(double: f64) -> Result<Datum> {
     let single = double as f32;
     let problem = match () {
-        () if single.is_infinite() && !infinite => "overflow",
+        () if single.is_infinite() && double.is_finite() => "overflow",
         () if single == 0.0 && double != 0.0 => "underflow",
         () => return Ok(Datum::Float4(single)),
     };
-    let message = match number {
-        Some(number) => format!("\"{number}\" is out of range for type real"),
-        None => format!("value out of range: {problem}"),
-    };
-    Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
+    Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {problem}")))
 }
 
 fn to_integer(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
