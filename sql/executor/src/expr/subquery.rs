@@ -67,6 +67,13 @@ pub(crate) struct SubqueryState {
     answers: Vec<Datum>,
     /// How often it has been run.
     pub(crate) runs: usize,
+    /// EXISTS: the set of all keys could not be made, and is not tried again.
+    has_failed_set: bool,
+}
+
+/// Whether an error has a class with which built-in functions, casts and subqueries reject their operands.
+fn is_caused_by_value(error: &SqlError) -> bool {
+    ["0A", "21", "22", "3F", "42"].iter().any(|class| error.code().starts_with(class))
 }
 
 fn boolean(value: Option<bool>) -> Datum {
@@ -99,16 +106,29 @@ impl SubqueryCode {
                 cx.subquery(self.slot).borrow_mut().answer = Some(answer.clone());
                 Ok(answer)
             }
-            CompiledSubqueryKind::Exists { negated } => {
-                if let Some((set, after)) = &self.hashed
-                    && cx.subquery(self.slot).borrow().runs >= *after
-                {
-                    let found = matches!(set.eval(row, cx)?, Datum::Bool(true));
-                    return Ok(Datum::Bool(found != *negated));
-                }
-                self.remembered(row, cx)
-            }
+            CompiledSubqueryKind::Exists { negated } => match self.exists_in_set(row, cx)? {
+                Some(found) => Ok(Datum::Bool(found != *negated)),
+                None => self.remembered(row, cx),
+            },
             _ => self.remembered(row, cx),
+        }
+    }
+
+    /// The answer to EXISTS from the set of all keys. `None` if the subquery must be run for this row.
+    fn exists_in_set(&self, row: &[Datum], cx: &Context) -> Result<Option<bool>> {
+        let Some((set, after)) = &self.hashed else { return Ok(None) };
+        let is_due = |state: &SubqueryState| state.runs >= *after && !state.has_failed_set;
+        if !is_due(&cx.subquery(self.slot).borrow()) {
+            return Ok(None);
+        }
+        match set.eval(row, cx) {
+            Ok(found) => Ok(Some(matches!(found, Datum::Bool(true)))),
+            // The value may be in a row that no outer row asks for. Otherwise the run for that outer row raises the error again.
+            Err(error) if is_caused_by_value(&error) => {
+                cx.subquery(self.slot).borrow_mut().has_failed_set = true;
+                Ok(None)
+            }
+            Err(error) => Err(error),
         }
     }
 
