@@ -19,6 +19,8 @@
 //!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/writes/write_target.rs`).
 //! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused
 //!   (`sql/planner/src/binder/queries/derived_locks.rs`).
+//! - The rows that a statement locks are a part of its answer. The conditions that pass a locking clause in PostgreSQL pass it
+//!   here, and no others (`sql/planner/src/rewrite/locking.rs`).
 //! - Under READ COMMITTED, the input of a lock or a write runs again for a row that has changed. The steps for that are
 //!   derived from the input's tree (`sql/planner/src/recheck/`); the binder leaves them empty.
 //! - The cheap conditions of a filter come first (`sql/planner/src/rewrite/condition_order.rs`). Only a `security_barrier`
@@ -40,7 +42,8 @@
 //!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
 //! - The join order with the fewest loops without an index wins, whatever its estimated cost
 //!   (`sql/planner/src/paths/join/search.rs`). A loop is free only beside an input that is certain to have one row
-//!   (`sql/planner/src/rewrite/uniqueness.rs`).
+//!   (`sql/planner/src/proofs/uniqueness.rs`).
+//! - Only `sql/planner/src/proofs/` concludes from constraints, operators and casts that values are unique or equal.
 //! - In a query that reads many rows, the engine is chosen by cost for each subtree (`sql/planner/src/physical/columnar.rs`). A
 //!   columnar part keeps the row engine's plan as its fallback and shows that plan's estimates, so the rest of the
 //!   query keeps its indexes and its join order.
@@ -55,6 +58,7 @@ pub mod logical;
 mod paths;
 mod physical;
 pub mod plan;
+mod proofs;
 mod recheck;
 mod rewrite;
 mod statistics;
@@ -73,12 +77,12 @@ pub use explain::format::ExplainFormat;
 pub use explain::outline::{fingerprint, outline};
 pub use explain::{ExplainOptions, explain};
 use logical::column_set::ColumnSet;
-pub(crate) use paths::access::implication::implies;
 pub use paths::cost::UNKNOWN_ROWS;
 pub use paths::hierarchy::{constraints_imply_bounds, partition_key, partition_levels, plan_member};
 pub use physical::columnar::OtherEngine;
 pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
+pub use proofs::keys::is_unique_column;
 pub use statistics::value_classes::{ValueClass, ValueClassifier};
 
 use crate::binder::{Binder, Bound, Columns};
@@ -211,7 +215,7 @@ fn plan_assuming(
     if ctes > 0 {
         rewrite::ctes::merge(&mut rel, &mut output);
     }
-    physical::subquery::run_locking_once(&mut rel);
+    rewrite::locking::run_locking_once(&mut rel);
     planner.rewrite(&mut rel, &output)?;
     planner.derived = statistics::derived::DerivedColumns::of(&mut rel);
     planner.typical_values = typical_values.to_vec();

@@ -7,6 +7,7 @@ mod engine;
 mod estimates;
 mod golden;
 mod plans;
+mod proofs;
 mod rewrites;
 mod routines;
 mod schema;

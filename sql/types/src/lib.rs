@@ -65,4 +65,4 @@ pub use scalars::tid::{INVALID_TID, TidAliases, row_key_of_tid, row_keys_between
 pub use value::datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
 pub(crate) use value::identity::rows_identical;
 pub use value::order::{compare_floats, without_blanks};
-pub use value::search_key::{Place, SearchEnd, SearchFit, keeps_order, place, search_fit};
+pub use value::search_key::{Place, SearchEnd, SearchFit, place, search_fit};

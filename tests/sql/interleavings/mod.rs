@@ -302,7 +302,12 @@ async fn a_changed_row_runs_through_its_plan_again() {
 
 #[tokio::test]
 async fn a_recheck_takes_no_further_job_from_a_queue() {
-    run("job_queues").await.0.stop();
+    run("locking_clauses/job_queues").await.0.stop();
+}
+
+#[tokio::test]
+async fn conditions_pass_a_locking_clause_and_are_rechecked() {
+    run("locking_clauses/outer_conditions").await.0.stop();
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Access, Oid, Table};
 use alluvium_syntax::ast::{Dml, Pos};
 use alluvium_types::{DataType, RowType};
-pub(crate) use calls::resolve::{add_int8, equal_operator};
+pub(crate) use calls::resolve::{equal_operator, fetched_rows};
 pub use calls::routine_call::{procedure_query, scalar_function};
 pub use collation::OutputCollation;
 pub(crate) use collation::is_key_of;

@@ -61,11 +61,7 @@ impl Planner<'_> {
             if has_unknown_range {
                 return Ok(None);
             }
-            is_nullable = self.null_extended.contains(*id)
-                || self.columns.table_column(*id).is_none_or(|(table, at)| {
-                    // Unlike a partition, a child may lack the constraint.
-                    !table.columns[at].not_null || !table.is_partitioned() && self.context.catalog.is_parent(table)
-                });
+            is_nullable = self.nullable(&self.columns.scalar(*id));
         }
         let rel = match is_nullable {
             true => self.push(input.clone(), vec![Scalar::IsNull { expr: Box::new(value.clone()), negated: true }]),

@@ -97,7 +97,7 @@ impl Planner<'_> {
             // A sort would evaluate the bound a second time.
             _ if limit.into_iter().chain(offset).any(Scalar::is_volatile) => None,
             (Some(limit), None) => Some(limit.clone()),
-            (Some(limit), Some(offset)) => crate::binder::add_int8(limit, offset, &self.context.eval),
+            (Some(limit), Some(offset)) => crate::binder::fetched_rows(limit, offset, &self.context.eval),
             (None, _) => None,
         };
         let columns = input_columns(input, demand.columns, ties.iter().map(|key| &key.expr));

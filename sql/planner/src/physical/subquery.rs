@@ -2,21 +2,23 @@
 //!
 //! An uncorrelated subquery is planned and run once, even if its predicate was copied: an UPDATE tests its WHERE again on a
 //! row that has changed, and must not take another job from a queue then. EXISTS gets a second plan, a hash set of all keys
-//! that exist, which pays when it is tested for many rows.
+//! that exist, which pays when it is tested for many rows. That plan reads rows that no outer row asks for, so the executor gives
+//! it up if one of their values raises an error.
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::DataType;
 
 use crate::Planner;
 use crate::binder::same_type_operator;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::paths::join::keys::equi_sides;
 use crate::plan::{self, Expr, HashedExists};
+use crate::proofs::equality::strict_equi_sides;
+use crate::rewrite::ctes::{count_readers, locks_at_any_level};
 use crate::rewrite::decorrelate::{pull_up, strip_for_exists};
+use crate::rewrite::fallible::tree_may_fail;
 
 /// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind. Its
 /// size tells it from a subquery within it, which may agree in all three.
@@ -109,7 +111,7 @@ impl Planner<'_> {
         let output = ColumnSet::output(&rel);
         let (mut outside, mut computed, mut columns) = (Vec::new(), Vec::new(), Vec::new());
         for tie in &ties {
-            let Some((left, right)) = equi_sides(tie).filter(|_| !matches!(tie, Scalar::Distinct { .. })) else {
+            let Some((left, right)) = strict_equi_sides(tie) else {
                 return Ok(None);
             };
             let own = |scalar: &Scalar| {
@@ -132,14 +134,41 @@ impl Planner<'_> {
                 }
             });
         }
+        let mut rel = rel.mapped(computed);
+        if locks_at_any_level(&rel) || tree_may_fail(&rel) && !can_be_abandoned(&mut rel) {
+            return Ok(None);
+        }
         let keys = self.lower_all(&outside, layout)?;
         self.outer.push(layout.to_vec());
-        let planned = self.by_rows(|planner| planner.arranged(&rel.mapped(computed), &columns));
+        let planned = self.by_rows(|planner| planner.arranged(&rel, &columns));
         self.outer.pop();
         let plan = Arc::new(planned?);
         let after = (plan.total_cost / each.max(1e-6)).ceil();
         Ok(Some(HashedExists { keys, plan, after }))
     }
+}
+
+/// Whether a statement can go on after a query has failed. A CTE would be left half computed for its other readers, and a routine may
+/// raise any error or have sent notices.
+fn can_be_abandoned(query: &mut Rel) -> bool {
+    let mut readers = Vec::new();
+    count_readers(query, &mut readers);
+    let is_routine = |part: &Scalar| match part {
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.is_builtin(),
+        Scalar::Cast { to, .. } => to.has_domain(),
+        _ => false,
+    };
+    let mut calls_routine = false;
+    query.for_each_rel_mut(&mut |rel| {
+        calls_routine |= match &*rel {
+            Rel::Function { function, .. } => !function.is_builtin(),
+            Rel::ProjectSet { sets, .. } => sets.iter().any(|set| !set.function.is_builtin()),
+            Rel::Aggregate { aggregates, .. } => aggregates.iter().any(|(_, call)| !call.function.is_builtin()),
+            _ => false,
+        };
+        rel.for_each_scalar(&mut |scalar| calls_routine |= scalar.any(&is_routine));
+    });
+    readers.is_empty() && !calls_routine
 }
 
 /// Whether a query has more than so many levels of subqueries.
@@ -148,38 +177,4 @@ pub(crate) fn nests_deeper(query: &Rel, levels: usize) -> bool {
     let mut found = false;
     query.for_each_scalar_deep(&mut |scalar| found = found || scalar.any(&is_deep));
     found
-}
-
-/// `x IN (SELECT … FOR UPDATE)` as `x = ANY (ARRAY (SELECT … FOR UPDATE))`: what locks rows is run once, and gives the same
-/// rows to the search and to the test of rows that have changed.
-pub(crate) fn run_locking_once(rel: &mut Rel) {
-    rel.for_each_rel_mut(&mut |rel| {
-        rel.for_each_scalar_mut(&mut |scalar| scalar.rewrite(&mut in_locking));
-    });
-}
-
-fn in_locking(scalar: &mut Scalar) {
-    let Scalar::Subquery(subquery) = scalar else { return };
-    if !subquery.query.locks_rows() || !ColumnSet::free(&subquery.query).is_empty() {
-        return;
-    }
-    let SubqueryKind::Quantified { left, operators, all: false } = &subquery.kind else { return };
-    let ([left], [operator]) = (left.as_slice(), operators.as_slice()) else { return };
-    let element = operator.args().get(1).copied().unwrap_or(DataType::TEXT);
-    if !operator.is_equality() || element.base.is_polymorphic() {
-        return;
-    }
-    let array = Subquery {
-        kind: SubqueryKind::Array,
-        query: subquery.query.clone(),
-        output: subquery.output.clone(),
-        data_type: element.bare().to_array(),
-        is_subplan: false,
-    };
-    *scalar = Scalar::Quantified {
-        expr: Box::new(left.clone()),
-        operator: operator.clone(),
-        array: Box::new(Scalar::Subquery(Box::new(array))),
-        all: false,
-    };
 }

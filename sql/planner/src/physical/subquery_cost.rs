@@ -11,9 +11,9 @@ use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::paths::join::keys::equi_sides;
 use crate::paths::path::{Path, PathRef, Step, cheapest};
 use crate::paths::{Demand, cost};
+use crate::proofs::equality::equi_sides;
 use crate::rewrite::decorrelate::{pull_up, strip_for_exists};
 
 /// The share of its rows that a correlated subquery is assumed to read before its first match.

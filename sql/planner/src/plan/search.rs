@@ -156,11 +156,7 @@ impl<V> IndexRange<V> {
 
     /// Whether each of its ranges is a whole key of a unique index, or without an index of the primary key.
     pub fn names_unique_keys(&self, table: &Table, index: Option<&Index>) -> bool {
-        let width = match index {
-            Some(index) => index.unique.then_some(index.columns.len()),
-            None => table.primary_key.as_ref().map(|key| key.columns.len()),
-        };
-        width == Some(self.leading.len())
+        crate::proofs::keys::unique_width(table, index) == Some(self.leading.len())
             && !self.leading.iter().any(|values| matches!(values, KeyMatch::Null | KeyMatch::Skip { .. }))
     }
 }

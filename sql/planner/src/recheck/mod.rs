@@ -26,12 +26,12 @@ use schedule::Schedule;
 
 use crate::binder::Columns;
 use crate::binder::expressions::constant;
-use crate::binder::expressions::row::never_null;
 use crate::binder::queries::table_sample::is_sampling;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, Recheck, RecheckStep, SetOperation};
+use crate::proofs::nulls::never_null;
 use crate::rewrite::condition_order::order;
 use crate::rewrite::simplify::with_type;
 
@@ -51,6 +51,30 @@ pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
         Rel::Merge(merge) => merge.recheck = Builder::new(&only(merge.target.first), columns).merge(&mut merge.input),
         _ => {}
     }
+}
+
+/// Adds a condition on the output of a lock to its recheck, after all present conditions. Later passes may offer it again.
+pub(crate) fn add_condition(recheck: &mut Recheck<Scalar>, condition: &Scalar) {
+    let is_present = |step: &RecheckStep<Scalar>| matches!(step, RecheckStep::Filter(own) if own.same(condition));
+    if recheck.steps.iter().any(is_present) {
+        return;
+    }
+    // Of the columns that are computed last, only those that the condition needs precede it. It may guard the others.
+    let mut needed = ColumnSet::of(condition);
+    let mut before = Vec::new();
+    let mut after = Vec::new();
+    while let Some(step) = recheck.steps.pop_if(|step| matches!(step, RecheckStep::Compute(..))) {
+        match &step {
+            RecheckStep::Compute(id, value) if needed.contains(*id) => {
+                needed.add(value);
+                before.push(step);
+            }
+            _ => after.push(step),
+        }
+    }
+    recheck.steps.extend(before.into_iter().rev());
+    recheck.steps.push(RecheckStep::Filter(condition.clone()));
+    recheck.steps.extend(after.into_iter().rev());
 }
 
 /// The test for the scan with this first column.

@@ -124,7 +124,7 @@ pub(super) fn runs_as_written(cte: &Cte) -> bool {
 }
 
 /// Whether a query or one of its subqueries has a locking clause.
-pub(super) fn locks_at_any_level(query: &Rel) -> bool {
+pub(crate) fn locks_at_any_level(query: &Rel) -> bool {
     let locks = |part: &Scalar| matches!(part, Scalar::Subquery(inner) if locks_at_any_level(&inner.query));
     let mut found = query.locks_rows();
     query.for_each_scalar_deep(&mut |scalar| found = found || scalar.any(&locks));

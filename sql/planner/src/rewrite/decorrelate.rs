@@ -6,22 +6,28 @@
 //! - A scalar aggregate over rows that match the outer row (`x < (SELECT avg(y) … WHERE k = outer.k)`)
 //!   becomes a left join with the aggregate grouped by `k`; where there are no rows, what the aggregates
 //!   give over nothing (0 for count) is put in. The join computes groups that no outer row asks for, so it
-//!   is made only if nothing in them may fail.
+//!   is made only if nothing in them may fail or lock rows.
+//!
+//! PostgreSQL joins only some correlated subqueries, and runs the others for each outer row. A join for one of those must not fail on
+//! rows that no outer row asks for ([`super::guards`]), and is not made if it would lock such rows.
 //!
 //! Any other form stays a subquery and is run as one.
 
 use alluvium_types::functions::{FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum};
 
+use super::ctes::locks_at_any_level;
 use super::fallible::{aggregate_may_fail, node_may_fail, tree_may_fail};
+use super::guards::guarded_conditions;
 use super::lateral::pull_up_lateral;
-use super::simplify::{conjuncts, equality, substitute};
+use super::simplify::{conjuncts, substitute};
 use crate::Planner;
 use crate::binder::expressions::constant;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::plan::JoinKind;
+use crate::proofs::equality::{of_one_type, strict_equi_sides};
 
 /// Kind, right side and condition.
 type SemiJoin = (JoinKind, Rel, Vec<Scalar>);
@@ -109,13 +115,22 @@ impl Planner<'_> {
         if exists {
             query = strip_for_exists(query);
         }
+        // PostgreSQL joins an EXISTS that reads the outer row only in its WHERE clause, and then reads any rows of its tables.
+        let is_plain_exists = exists
+            && !original.is_subplan
+            && matches!(&query, Rel::Filter { input, .. } if ColumnSet::free(input).is_empty());
+        let needs_guards = !free.is_empty() && !is_plain_exists;
+        if needs_guards && locks_at_any_level(&query) {
+            return Err(original);
+        }
         let defined = ColumnSet::defined(&query);
         let mut on = Vec::new();
-        let query = if free.is_empty() { query } else { pull_up(query, &defined, &mut on) };
+        let mut query = if free.is_empty() { query } else { pull_up(query, &defined, &mut on) };
         if !ColumnSet::free(&query).is_empty() || on.iter().any(Scalar::is_volatile) {
             return Err(original);
         }
         let mut outputs = ColumnSet::output(&query);
+        let mut comparisons = Vec::new();
         if let SubqueryKind::Quantified { left, operators, .. } = asked {
             for ((left, operator), output) in left.into_iter().zip(operators).zip(&output) {
                 outputs.insert(*output);
@@ -126,12 +141,19 @@ impl Planner<'_> {
                         None => return Err(original),
                     },
                 };
-                on.push(Scalar::Call {
+                comparisons.push(Scalar::Call {
                     function: equal,
                     args: vec![left, self.columns.scalar(*output)],
                     data_type: DataType::BOOL,
                 });
             }
+        }
+        // An EXISTS that reads the outer row only in its select list has no ties, and reads the same rows for each.
+        if needs_guards && !on.is_empty() {
+            let Some(guarded) = guarded_conditions(&mut query, on, comparisons) else { return Err(original) };
+            on = guarded;
+        } else {
+            on.append(&mut comparisons);
         }
         // Pulled predicates may read only what the right side still puts out.
         let mut read = ColumnSet::default();
@@ -208,6 +230,7 @@ impl Planner<'_> {
             return None;
         }
         if tree_may_fail(&inner)
+            || locks_at_any_level(&inner)
             || aggregates.iter().any(|(_, aggregate)| aggregate_may_fail(aggregate))
             || exprs.iter().any(|(_, expr)| expr.any(&node_may_fail))
         {
@@ -216,8 +239,14 @@ impl Planner<'_> {
         let mut keys: Vec<(ColumnId, Scalar)> = Vec::new();
         let mut on = Vec::new();
         let is_guarded = pulled.len() > 1;
-        for condition in pulled {
-            let (left, right) = equality(&condition)?;
+        for mut condition in pulled {
+            // Both sides are computed for all rows, also for those that another condition would have kept from them.
+            if is_guarded && condition.any(&node_may_fail) {
+                return None;
+            }
+            // The groups must be those of the converted values, or an outer row could match two of them.
+            of_one_type(&mut condition);
+            let (left, right) = strict_equi_sides(&condition)?;
             let inside =
                 |scalar: &Scalar| ColumnSet::of(scalar).is_subset(&defined) && !ColumnSet::of(scalar).is_empty();
             let outside = |scalar: &Scalar| !ColumnSet::of(scalar).intersects(&defined);
@@ -226,10 +255,6 @@ impl Planner<'_> {
                 (_, true) => (right.clone(), true),
                 _ => return None,
             };
-            // Keys are computed for all rows, also for those that another condition would have kept from them.
-            if is_guarded && own.any(&node_may_fail) {
-                return None;
-            }
             let id = match keys.iter().find(|(_, key)| key.same(&own)) {
                 Some((id, _)) => *id,
                 None => {
@@ -282,51 +307,6 @@ impl Planner<'_> {
         };
         let right = Rel::Aggregate { input: Box::new(inner), keys, aggregates: aggregates.clone(), sets: None };
         Some((right.mapped(exprs), on, value))
-    }
-
-    /// Whether a scalar may be NULL.
-    pub(super) fn nullable(&self, scalar: &Scalar) -> bool {
-        match scalar {
-            Scalar::Literal { value, .. } => value.is_null(),
-            Scalar::Column { id, .. } => {
-                // A child may lack the constraint.
-                let is_parent = |table: &alluvium_catalog::Table| self.context.catalog.is_parent(table);
-                self.columns
-                    .table_column(*id)
-                    .is_none_or(|(table, position)| !table.columns[position].not_null || is_parent(table))
-                    || self.null_extended.contains(*id)
-            }
-            _ => true,
-        }
-    }
-
-    /// Whether a query's output column may be NULL: it is not when it is a NOT NULL column that no outer
-    /// join has filled.
-    pub(super) fn nullable_output(&self, query: &Rel, id: ColumnId) -> bool {
-        match query {
-            Rel::Scan(_) => self.nullable(&self.columns.scalar(id)),
-            Rel::Filter { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } => {
-                self.nullable_output(input, id)
-            }
-            Rel::Map { input, exprs } => match exprs.iter().find(|(column, _)| *column == id) {
-                Some((_, expr)) => match expr {
-                    Scalar::Column { id, .. } => self.nullable_output(input, *id),
-                    Scalar::Literal { value, .. } => value.is_null(),
-                    _ => true,
-                },
-                None => self.nullable_output(input, id),
-            },
-            Rel::Join { kind: JoinKind::Inner, left, right, .. } => {
-                let side = if ColumnSet::output(left).contains(id) { left } else { right };
-                self.nullable_output(side, id)
-            }
-            Rel::Distinct { input, on: None, .. } => self.nullable_output(input, id),
-            Rel::Aggregate { input, keys, sets: None, .. } => match keys.iter().find(|(key, _)| *key == id) {
-                Some((_, Scalar::Column { id, .. })) => self.nullable_output(input, *id),
-                _ => true,
-            },
-            _ => true,
-        }
     }
 }
 

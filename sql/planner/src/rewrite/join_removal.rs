@@ -3,7 +3,6 @@
 //! The locks and privileges of the removed tables stay, because the binder has recorded them. So does the plan's dependency on
 //! their unique keys.
 
-use super::uniqueness::fixed_columns;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -16,7 +15,7 @@ impl Planner<'_> {
         while let Rel::Join { kind: JoinKind::Left, left, right, on } = rel {
             let columns = ColumnSet::output(right);
             let is_removable = !columns.intersects(read)
-                && self.is_unique_on(right, &fixed_columns(on, &columns, &ColumnSet::default()))
+                && self.has_single_match(right, on)
                 && !on.iter().any(Scalar::is_volatile)
                 && !right.is_volatile()
                 && !right.locks_rows();

@@ -6,13 +6,14 @@
 //! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
 //! scan tests such a predicate after the barrier's conditions. Any other barrier needs a gate ([`super::barriers`]).
 
+use alluvium_types::BaseType;
 use alluvium_types::functions::framework::operand::GATED_OPERAND;
 use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER};
-use alluvium_types::{BaseType, keeps_order};
 
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Scalar, SubqueryKind};
+use crate::proofs::casts::is_lossless;
 
 /// Whether a scalar is leakproof, given the [`leaky_columns`] of its input.
 pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
@@ -38,10 +39,7 @@ pub(super) fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
         // Arrays of arrays fail if their dimensions differ.
         Scalar::ArrayLiteral { elements, .. } => elements.iter().all(|element| !element.data_type().array),
         Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
-        // Conversions of dates and timestamps can overflow.
-        Scalar::Cast { expr, to, .. } => {
-            keeps_order(expr.data_type(), *to) && !matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
-        }
+        Scalar::Cast { expr, to, .. } => is_lossless(expr.data_type(), *to),
         // It learns nothing about a row. The operators of ANY and ALL would.
         Scalar::Subquery(subquery) => {
             !matches!(subquery.kind, SubqueryKind::Quantified { .. })

@@ -1,7 +1,8 @@
-//! Rewrites of the logical plan, and the proofs that permit them. [`Planner::rewrite`] has the order of the passes.
+//! Rewrites of the logical plan. [`Planner::rewrite`] has the order of the passes, and [`crate::proofs`] the proofs that permit them.
 //!
 //! A pass may leave out an evaluation that PostgreSQL makes. It must not evaluate an expression that can fail on a row that
-//! PostgreSQL keeps from it, nor change how often a volatile one runs for a row. Debug builds check the tree after each pass.
+//! PostgreSQL keeps from it, nor change how often a volatile one runs for a row, nor lock further rows. Debug builds check
+//! the tree after each pass.
 
 pub(crate) mod barriers;
 mod column_pruning;
@@ -9,20 +10,19 @@ pub(crate) mod condition_order;
 mod constant_folding;
 pub(crate) mod ctes;
 pub(crate) mod decorrelate;
-pub(crate) mod equal_values;
-pub(crate) mod equivalence;
 pub(crate) mod fallible;
+mod guards;
 mod join_removal;
 pub(crate) mod known_values;
 mod late_projection;
 pub(crate) mod lateral;
 pub(crate) mod leakproof;
+pub(crate) mod locking;
 mod mark_joins;
 mod projection_pull_up;
 pub(crate) mod pushdown;
 mod shared_ctes;
 pub(crate) mod simplify;
-mod uniqueness;
 pub(crate) mod window_limit;
 
 use alluvium_base::error::{Result, SqlError};

@@ -12,7 +12,6 @@
 use std::mem::take;
 
 use alluvium_types::functions::EvalContext;
-use alluvium_types::keeps_order;
 
 use super::constant_folding::fold;
 use super::simplify::{equality, rejects_null, with_type};
@@ -22,6 +21,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::plan::JoinKind;
+use crate::proofs::casts::nearly_keeps_order;
 
 /// Computed columns that were taken out of a tree. They read its output and outer columns, but not each other.
 type Definitions = Vec<(ColumnId, Scalar)>;
@@ -272,7 +272,7 @@ fn not_strict(definitions: &[(ColumnId, Scalar)], side: &Rel) -> ColumnSet {
 fn is_quick(value: &Scalar) -> bool {
     !value.any(&|part| match part {
         Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.is_quick(),
-        Scalar::Cast { expr, to, .. } => !keeps_order(expr.data_type(), *to),
+        Scalar::Cast { expr, to, .. } => !nearly_keeps_order(expr.data_type(), *to),
         other => matches!(other, Scalar::Subquery(_)),
     })
 }

@@ -1,5 +1,5 @@
 //! Predicate pushdown. Moves predicates to the lowest operator that can evaluate them, turns outer joins whose NULL
-//! rows are rejected into inner ones, and carries constants across equal columns ([`super::equivalence`]).
+//! rows are rejected into inner ones, and carries constants across equal columns ([`crate::proofs::equivalence`]).
 //!
 //! It may run again over its own result. A predicate then takes the same way as before, and is dropped where it meets its copy.
 
@@ -7,13 +7,14 @@ use alluvium_types::functions::Volatility;
 use alluvium_types::{DataType, Datum};
 
 use super::constant_folding::fold;
-use super::equal_values::{depends_only_on, tells_equal_values_apart};
+use super::fallible::node_may_fail;
 use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, SetOperation};
+use crate::proofs::equal_values::{depends_only_on, tells_equal_values_apart};
 
 impl Planner<'_> {
     /// Pushes down the predicates of a statement and of its subqueries.
@@ -39,6 +40,10 @@ impl Planner<'_> {
                 rel.filtered(predicates).filtered(implied.into_iter().map(|(_, condition)| condition).collect())
             }
             Rel::Barrier { input, gate } => self.push_barrier(*input, gate, predicates),
+            Rel::Lock { .. } => self.push_lock(rel, Vec::new(), predicates),
+            Rel::Map { input, exprs } if matches!(*input, Rel::Lock { .. }) => {
+                self.push_lock(*input, exprs, predicates)
+            }
             Rel::Map { input, exprs } => {
                 let fixed: ColumnSet = exprs
                     .iter()
@@ -113,8 +118,13 @@ impl Planner<'_> {
             }
             Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns } => {
                 let is_matched = |id| operation != SetOperation::Union && columns.contains(&id);
+                // PostgreSQL moves nothing into EXCEPT, whose purpose may be to remove the rows on which a predicate fails.
+                let is_except = operation == SetOperation::Except;
+                let locks_rows = is_except && (left.locks_rows() || right.locks_rows());
                 let (stay, go) = split(predicates, |p| {
                     p.is_volatile()
+                        || locks_rows
+                        || is_except && p.any(&node_may_fail)
                         || p.has_subquery() && (p.has_correlated_subquery() || p.size() > Scalar::MAX_COPIED_SIZE)
                         || tells_equal_values_apart(p, &is_matched)
                 });
@@ -139,7 +149,7 @@ impl Planner<'_> {
                 go.into_iter().fold(rel, only_if).filtered(stay)
             }
             mut other => {
-                // Limits, locks, DML: nothing passes; leaves: nothing to pass to.
+                // Limits and DML: nothing passes; leaves: nothing to pass to.
                 other.for_each_input_mut(&mut |input| *input = self.optimize(input.take()));
                 other.filtered(predicates)
             }
@@ -194,7 +204,7 @@ impl Planner<'_> {
     }
 
     /// Predicates in terms of the definitions of their columns. A constant column may decide them, as in a branch of UNION ALL.
-    fn substituted(&self, mut predicates: Vec<Scalar>, definitions: &[(ColumnId, Scalar)]) -> Vec<Scalar> {
+    pub(super) fn substituted(&self, mut predicates: Vec<Scalar>, definitions: &[(ColumnId, Scalar)]) -> Vec<Scalar> {
         for predicate in &mut predicates {
             substitute(predicate, definitions);
             fold(predicate, &self.context.eval);

@@ -2,12 +2,10 @@
 //!
 //! The readers keep their filters. A CTE that is MATERIALIZED or recursive, or that has side effects, stays as it is.
 
-use alluvium_types::{BaseType, keeps_order};
 use hashbrown::{HashMap, HashSet};
 
 use super::column_pruning::add_listed;
 use super::ctes::runs_as_written;
-use super::equal_values::tells_equal_values_apart;
 use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, substitute};
 use crate::Planner;
@@ -15,6 +13,8 @@ use crate::binder::expressions::constant;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Cte, Rel};
 use crate::logical::scalar::{ColumnId, Scalar, SubqueryKind};
+use crate::proofs::casts::is_lossless;
+use crate::proofs::equal_values::tells_equal_values_apart;
 
 /// The longest chain of CTEs through which unread columns are followed. Each link takes a pass over the statement.
 const MAX_CHAIN: usize = 8;
@@ -91,9 +91,7 @@ fn add_readers(rel: &mut Rel, readers: &mut Readers) {
         let is_fixed = |part: &Scalar| match part {
             Scalar::Column { id, .. } => !columns.contains(id),
             Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
-            Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) => {
-                matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
-            }
+            Scalar::Cast { expr, to, .. } if is_lossless(expr.data_type(), *to) => false,
             // It counts as leakproof but may fail, and this reader may never run.
             other if other.is_stable_constant() => true,
             Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.is_builtin(),

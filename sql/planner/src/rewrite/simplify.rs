@@ -1,7 +1,7 @@
 //! Predicate simplification: substitution, OR factoring, and the test for NULL rejection.
 
 use alluvium_types::functions::{Comparison, FunctionRef};
-use alluvium_types::{DataType, Datum, keeps_order};
+use alluvium_types::{DataType, Datum};
 
 use crate::binder::expressions::constant;
 use crate::logical::column_set::ColumnSet;
@@ -142,18 +142,6 @@ fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
 pub(crate) fn equality(predicate: &Scalar) -> Option<(&Scalar, &Scalar)> {
     match predicate {
         Scalar::Call { function, args, .. } if function.is_equality() => Some((&args[0], &args[1])),
-        _ => None,
-    }
-}
-
-/// The column that a scalar is, itself or cast such that its order stays: `id::bigint` for an integer column.
-pub(crate) fn column(scalar: &Scalar) -> Option<(ColumnId, DataType)> {
-    match scalar {
-        Scalar::Column { id, data_type } => Some((*id, *data_type)),
-        Scalar::Cast { expr, to, .. } => match expr.as_ref() {
-            Scalar::Column { id, data_type } if keeps_order(*data_type, *to) => Some((*id, *data_type)),
-            _ => None,
-        },
         _ => None,
     }
 }

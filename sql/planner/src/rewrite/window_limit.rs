@@ -80,7 +80,7 @@ pub(super) fn limit_ranked_neighbours(rel: &mut Rel, eval: &EvalContext) {
     if !is_distance || !is_repeatable || !calls.iter().all(|(_, call)| is_rank(call)) || input.locks_rows() {
         return;
     }
-    let rows = offset.as_ref().map_or(Some(limit.clone()), |offset| crate::binder::add_int8(limit, offset, eval));
+    let rows = offset.as_ref().map_or(Some(limit.clone()), |offset| crate::binder::fetched_rows(limit, offset, eval));
     if rows.is_some() {
         let sorted = Rel::Sort { input: Box::new(input.take()), keys };
         **input = Rel::Limit { input: Box::new(sorted), limit: rows, offset: None, ties: Vec::new() };

@@ -8,7 +8,8 @@ use alluvium_types::{Datum, Place, SearchEnd, place, search_fit};
 
 use crate::Planner;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::rewrite::simplify::{column, equality};
+use crate::proofs::casts::estimated_column;
+use crate::rewrite::simplify::equality;
 
 /// The least selectivity, which keeps quotients finite.
 const LEAST: f64 = 1e-9;
@@ -28,7 +29,7 @@ impl Analyzed<'_> {
     /// The number of the key that a scalar is.
     fn key_of(&self, scalar: &Scalar) -> Option<usize> {
         let (scalar, columns) = (scalar.ordered_by().0, &self.object.columns);
-        let plain = column(scalar).and_then(|(id, _)| columns.iter().position(|at| self.first + at == id));
+        let plain = estimated_column(scalar).and_then(|(id, _)| columns.iter().position(|at| self.first + at == id));
         plain.or_else(|| Some(columns.len() + self.expressions.iter().position(|own| own.same(scalar))?))
     }
 

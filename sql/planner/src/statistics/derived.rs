@@ -9,7 +9,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
 use crate::plan::SetOperation;
-use crate::rewrite::simplify::column;
+use crate::proofs::casts::estimated_column;
 
 /// Derivations that are followed for one column. A column of a grouping set may be derived from itself.
 const MAX_STEPS: usize = 64;
@@ -105,7 +105,7 @@ impl DerivedColumns {
 fn source(expr: &Scalar) -> Option<ColumnId> {
     match expr.ordered_by().0 {
         Scalar::Coalesce { args, .. } => source(args.first()?),
-        expr => column(expr).map(|(id, _)| id),
+        expr => estimated_column(expr).map(|(id, _)| id),
     }
 }
 

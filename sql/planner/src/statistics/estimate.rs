@@ -6,6 +6,7 @@ use alluvium_types::DataType;
 use crate::Planner;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
+use crate::proofs::keys::is_unique_column;
 
 impl Planner<'_> {
     pub(crate) fn table_rows(&self, table: &Table) -> f64 {
@@ -63,7 +64,7 @@ impl Planner<'_> {
     pub(crate) fn distinct(&self, id: ColumnId) -> f64 {
         let Some((table, position)) = self.columns.table_column(id) else { return self.derived_distinct(id) };
         let rows = self.table_rows(table);
-        if is_unique(table, position) {
+        if is_unique_column(&self.context.catalog, table, position) {
             return rows;
         }
         match self.statistics(id) {
@@ -93,20 +94,4 @@ impl Planner<'_> {
         scalar.for_each_column(&mut |id| combinations *= self.distinct(id));
         combinations.clamp(1.0, cost::UNKNOWN_DISTINCT)
     }
-}
-
-/// Whether a column alone is unique in its table.
-pub(crate) fn is_unique(table: &Table, position: usize) -> bool {
-    table.primary_key.as_ref().is_some_and(|key| key.columns == [position])
-        || table
-            .indexes
-            .iter()
-            .any(|index| index.is_key() && index.columns.len() == 1 && index.columns[0].column == position)
-}
-
-/// Sets of positions that are unique in a table.
-pub(crate) fn unique_keys(table: &Table) -> impl Iterator<Item = Vec<usize>> + '_ {
-    let primary = table.primary_key.iter().map(|key| key.columns.clone());
-    let unique = table.indexes.iter().filter(|index| index.is_key());
-    primary.chain(unique.map(|index| index.columns.iter().map(|column| column.column).collect()))
 }

@@ -13,7 +13,7 @@ use super::known_values::KnownValues;
 use super::variable::{NEVER, Variable};
 use crate::Planner;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::rewrite::simplify::column;
+use crate::proofs::casts::estimated_column;
 
 /// The share of a table that may have been added without an ANALYZE.
 const NEW_ROWS: f64 = 0.1;
@@ -44,7 +44,7 @@ impl<'s> RangeEnd<'s> {
     }
 
     fn column(&self) -> Option<ColumnId> {
-        column(self.operand.ordered_by().0).map(|(id, _)| id)
+        estimated_column(self.operand.ordered_by().0).map(|(id, _)| id)
     }
 
     fn is_opposite(&self, other: &RangeEnd<'_>) -> bool {

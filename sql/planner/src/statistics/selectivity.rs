@@ -139,7 +139,10 @@ impl Planner<'_> {
 
     fn null_share(&self, expr: &Scalar) -> f64 {
         if let Scalar::Column { id, .. } = expr
-            && self.columns.table_column(*id).is_some_and(|(table, position)| table.columns[position].not_null)
+            && self
+                .columns
+                .table_column(*id)
+                .is_some_and(|(table, position)| crate::proofs::nulls::is_declared_not_null(table, position))
         {
             return 0.0;
         }

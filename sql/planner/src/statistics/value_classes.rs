@@ -16,7 +16,8 @@ use super::variable::Variable;
 use crate::Planner;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
-use crate::rewrite::simplify::{column, equality};
+use crate::proofs::casts::estimated_column;
+use crate::rewrite::simplify::equality;
 use crate::stored::BoundIndex;
 
 /// The estimates within a class differ by less than this factor.
@@ -213,7 +214,7 @@ impl Planner<'_> {
     }
 
     fn measure_for_partial_indexes(&self, operand: &Scalar, value: &Scalar) -> Option<Measure> {
-        let (table, position) = self.columns.table_column(column(operand)?.0)?;
+        let (table, position) = self.columns.table_column(estimated_column(operand)?.0)?;
         let mut constants = Vec::new();
         for index in &table.indexes {
             if index.predicate.as_ref().is_some_and(|condition| condition.reads(position)) {

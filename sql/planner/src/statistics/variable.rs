@@ -7,7 +7,6 @@ use alluvium_types::functions::{EvalContext, Intrinsic};
 use alluvium_types::{DataType, Datum, Place, SearchEnd, place, search_fit};
 use hashbrown::HashMap;
 
-use super::estimate::is_unique;
 use super::histogram::may_rise;
 use super::known_values::KnownValues;
 use super::range::{NEW_ROWS_MATCHED, RangeEnd};
@@ -15,7 +14,8 @@ use super::selectivity::EQUAL;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::rewrite::simplify::column;
+use crate::proofs::casts::estimated_column;
+use crate::proofs::keys::is_unique_column;
 use crate::stored::BoundIndex;
 
 /// The share of a value that cannot occur. It keeps quotients finite.
@@ -52,7 +52,7 @@ impl Planner<'_> {
     /// The column or the analyzed index expression that a scalar is.
     pub(super) fn variable(&self, scalar: &Scalar) -> Option<Variable> {
         let scalar = scalar.ordered_by().0;
-        column(scalar).map(|(id, _)| self.column_variable(id)).or_else(|| self.expression_variable(scalar))
+        estimated_column(scalar).map(|(id, _)| self.column_variable(id)).or_else(|| self.expression_variable(scalar))
     }
 
     /// [`Planner::variable`], unless it has one value during a scan.
@@ -79,7 +79,7 @@ impl Planner<'_> {
             variable.source = statistics.map(|statistics| (statistics, Slot::Column(position)));
             match self.counted_rows(table) {
                 Some(rows) => variable.rows = rows.max(1.0),
-                None if is_unique(table, position) => {}
+                None if is_unique_column(&self.context.catalog, table, position) => {}
                 None => variable.mean_share = EQUAL,
             }
         }

@@ -77,25 +77,6 @@ pub fn search_fit(column: DataType, value: DataType) -> Option<SearchFit> {
     Some(if exact { SearchFit::Exact } else { SearchFit::Loose })
 }
 
-/// Whether a column cast to a type keeps its order, and different values different: then a comparison of the cast is
-/// one of the column.
-pub fn keeps_order(from: DataType, to: DataType) -> bool {
-    use BaseType::{Bpchar, Date, Float4, Float8, Int2, Int4, Int8, Numeric, Timestamp, Timestamptz};
-    if from.array || to.array || to.modifier >= 0 {
-        return false;
-    }
-    match (from.base, to.base) {
-        _ if from.same_type(to) => true,
-        (a, b) if is_text(a) && matches!(b, BaseType::Text | BaseType::Varchar) => true,
-        (Bpchar, b) => matches!(b, BaseType::Text | BaseType::Varchar),
-        (Int2, Int4 | Int8) | (Int4, Int8) | (Int2 | Int4, Float8) | (Int2, Float4) | (Float4, Float8) => true,
-        (a, Numeric) => is_integer(a),
-        (a, BaseType::Oid) => is_oid(a),
-        (Date, Timestamp | Timestamptz) | (Timestamp, Timestamptz) => true,
-        _ => false,
-    }
-}
-
 /// Finds the place of a value, not NULL, among those of a column whose [`search_fit`] is not none.
 pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &EvalContext) -> Place {
     use Datum::{Date, Float4, Float8, Int2, Int4, Int8, Numeric, Timestamp, Timestamptz};

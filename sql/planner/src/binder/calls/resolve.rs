@@ -100,13 +100,21 @@ pub(crate) fn equal_operator(other: &FunctionRef) -> Option<FunctionRef> {
     Overloads::builtin("=").operator(Some(*left), *right).ok().map(|resolved| resolved.function)
 }
 
-/// The sum of two bigints.
-pub(crate) fn add_int8(left: &Scalar, right: &Scalar, eval: &EvalContext) -> Option<Scalar> {
-    let resolved = Overloads::builtin("+").operator(Some(DataType::INT8), DataType::INT8).ok()?;
-    let call = Scalar::Call {
-        function: resolved.function,
-        args: vec![left.clone(), right.clone()],
-        data_type: DataType::INT8,
+/// The number of rows that a LIMIT and an OFFSET fetch together, or the greatest bigint if that is less. It is NULL if the limit is.
+/// The sum cannot fail, so a negative operand gets the error of its own clause.
+pub(crate) fn fetched_rows(limit: &Scalar, offset: &Scalar, eval: &EvalContext) -> Option<Scalar> {
+    let data_type = DataType::INT8;
+    let literal = |number: i64| Scalar::Literal { value: Datum::Int8(number), data_type };
+    if let (Scalar::Literal { value: limit, .. }, Scalar::Literal { value: offset, .. }) = (limit, offset) {
+        return Some(literal(limit.as_i64()?.saturating_add(offset.as_i64().unwrap_or(0).max(0))));
+    }
+    let call = |symbol: &str, args: Vec<Scalar>| {
+        let function = Overloads::builtin(symbol).operator(Some(data_type), data_type).ok()?.function;
+        Some(crate::binder::expressions::constant::fold(Scalar::Call { function, args, data_type }, eval))
     };
-    Some(crate::binder::expressions::constant::fold(call, eval))
+    let not_negative =
+        |count: &Scalar| Scalar::Extremum { args: vec![count.clone(), literal(0)], greatest: true, data_type };
+    let room = call("-", vec![literal(i64::MAX), not_negative(limit)])?;
+    let skipped = Scalar::Extremum { args: vec![not_negative(offset), room], greatest: false, data_type };
+    call("+", vec![limit.clone(), skipped])
 }

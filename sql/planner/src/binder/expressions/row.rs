@@ -16,7 +16,8 @@ use crate::binder::names::{Item, ItemColumns, Namespace, Scope};
 use crate::binder::{Binder, Columns};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::{JoinKind, RowNames};
+use crate::plan::RowNames;
+use crate::proofs::nulls::never_null;
 
 /// The row of a FROM entry as a value.
 pub(crate) fn row_of(item: &Item) -> Scalar {
@@ -46,19 +47,6 @@ pub(crate) fn row_of(item: &Item) -> Scalar {
     let Some(id) = item.marker else { return row };
     let absent = Scalar::IsNull { expr: Box::new(Scalar::Column { id, data_type: DataType::BYTEA }), negated: false };
     Scalar::Case { branches: vec![(absent, Scalar::null(data_type))], otherwise: Some(Box::new(row)), data_type }
-}
-
-/// A column that is not NULL in any row that a tree puts out, where one is at hand.
-pub(crate) fn never_null(rel: &Rel) -> Option<ColumnId> {
-    match rel {
-        Rel::Scan(scan) => Some(scan.key()),
-        Rel::Barrier { input, .. } => never_null(input),
-        Rel::Filter { input, .. } | Rel::Map { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } => {
-            never_null(input)
-        }
-        Rel::Join { kind: JoinKind::Inner | JoinKind::Left, left, .. } => never_null(left),
-        _ => None,
-    }
 }
 
 impl Columns {

@@ -470,12 +470,7 @@ fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar
 fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[ColumnId]) -> bool {
     namespace.items.iter().any(|item| match &item.columns {
         ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
-            let is_grouped = |column: usize| keys.contains(&(scan.first + column));
-            let mut indexes = scan.table.indexes.iter().filter(|index| {
-                index.primary && (index.is_key() || index.without_overlaps && !index.deferral.is_deferrable())
-            });
-            scan.table.primary_key.as_ref().is_some_and(|key| key.columns.iter().copied().all(is_grouped))
-                || indexes.any(|index| index.columns.iter().all(|key| is_grouped(key.column)))
+            crate::proofs::keys::declares_primary_key_among(&scan.table, |column| keys.contains(&(scan.first + column)))
         }
         _ => false,
     })

@@ -132,7 +132,8 @@ impl Binder<'_> {
         };
         let limit = bind(limit, "LIMIT")?;
         let offset = bind(offset, "OFFSET")?;
-        if limit.is_none() && offset.is_none() {
+        // Even LIMIT ALL keeps the conditions of an enclosing query from a locking clause.
+        if limit.is_none() && offset.is_none() && !rel.locks_rows() {
             return Ok(rel);
         }
         Ok(Rel::Limit { input: Box::new(rel), limit, offset, ties })

@@ -10,6 +10,7 @@ use super::order;
 use super::output_names::{Item, output_name};
 use crate::binder::names::{Clause, ItemColumns, Level, Namespace, Scope};
 use crate::binder::{Binder, Output, Query};
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{LockItem, Rel, SetCall};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::Recheck;
@@ -89,7 +90,13 @@ impl Binder<'_> {
         }
 
         // Everything is bound: the operators, from the bottom.
-        rel = rel.filtered(conditions);
+        rel = match rel {
+            // WHERE stays apart from a subquery in FROM that reads an outer row: PostgreSQL never joins such an EXISTS.
+            Rel::Filter { .. } | Rel::Map { .. } if parent.is_some() && !ColumnSet::free(&rel).is_empty() => {
+                Rel::Filter { input: Box::new(rel), predicates: conditions }
+            }
+            _ => rel.filtered(conditions),
+        };
         // `GROUP BY unnest(a)` groups the rows that the function makes.
         let (below, above): (Vec<_>, Vec<_>) = level.sets.take().into_iter().partition(|set| groups.reads(set.column));
         rel = with_sets(rel, below);

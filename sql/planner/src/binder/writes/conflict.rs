@@ -12,9 +12,10 @@ use alluvium_types::{BaseType, DataType, Datum};
 use super::write_target::WriteTarget;
 use crate::binder::names::{Clause, Item, Level, Namespace, Scope};
 use crate::binder::{Binder, bind_over_row};
-use crate::implies;
 use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
+use crate::proofs::implication::implies;
+use crate::proofs::keys::{is_arbiter, primary_arbiter};
 
 /// The `xmin` of rows that a replica writes.
 const FROZEN_XID: u32 = 2;
@@ -160,15 +161,16 @@ impl Binder<'_> {
                 }
                 wanted.sort_unstable();
                 wanted.dedup();
+                let catalog = &self.context.catalog;
                 let matches = |columns: &mut dyn Iterator<Item = usize>| {
                     let mut columns: Vec<usize> = columns.collect();
                     columns.sort_unstable();
                     columns == wanted
                 };
-                if table.primary_key.as_ref().is_some_and(|key| matches(&mut key.columns.iter().copied())) {
+                if primary_arbiter(catalog, table).is_some_and(|key| matches(&mut key.iter().copied())) {
                     return Ok(None);
                 }
-                let unique = table.indexes.iter().filter(|index| index.is_key());
+                let unique = table.indexes.iter().filter(|index| index.is_plain() && is_arbiter(catalog, table, index));
                 let index = unique.into_iter().find(|index| matches(&mut index.columns.iter().map(|c| c.column)));
                 index.cloned().map(Some).ok_or_else(no_arbiter)
             }
@@ -202,14 +204,14 @@ impl Binder<'_> {
                 && wanted.iter().all(|wanted| keys.iter().any(|key| key.same(wanted)))
         };
         let column = |at: usize| Scalar::Column { id: at, data_type: table.columns[at].data_type };
-        if let Some(key) = &table.primary_key
+        if let Some(key) = primary_arbiter(&self.context.catalog, table)
             && collated.iter().all(|(_, rules)| rules.nondeterministic().is_none())
-            && matches(&key.columns.iter().map(|at| column(*at)).collect::<Vec<_>>())
+            && matches(&key.iter().map(|at| column(*at)).collect::<Vec<_>>())
         {
             return Ok(None);
         }
         let mut candidates = Vec::new();
-        for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
+        for index in table.indexes.iter().filter(|index| is_arbiter(&self.context.catalog, table, index)) {
             let bound = crate::stored::BoundIndex::of(index, table, &self.context.eval)?;
             let keys = index.columns.iter().map(|key| match key.expression() {
                 Some(number) => bound.expressions[number].clone(),

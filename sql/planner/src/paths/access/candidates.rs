@@ -21,7 +21,7 @@ use crate::explain::deparse::{Names, deparse};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::KeyMatch;
-use crate::rewrite::simplify::column;
+use crate::proofs::casts::estimated_column;
 use crate::what_if::Candidate;
 
 /// The candidates of one statement.
@@ -214,7 +214,7 @@ fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
     }
     for side in sides {
         let side = match side {
-            Scalar::Cast { expr, .. } if column(side).is_some() => expr,
+            Scalar::Cast { expr, .. } if estimated_column(side).is_some() => expr,
             _ => side,
         };
         if found.len() < MAX_OPERANDS
@@ -247,7 +247,7 @@ fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKe
     let (expr, collator) = operand.ordered_by();
     let (data_type, collator) = (expr.data_type(), collator.cloned());
     let column = KeyColumn { column: usize::MAX, data_type, order: KeyOrder::ASCENDING, collator, class };
-    IndexKey { expr: expr.clone(), column, not_null: false, is_repeat: false }
+    IndexKey { expr: expr.clone(), column, is_never_null: false, is_repeat: false }
 }
 
 /// The leading keys of an order that no equality fixes. An index can be read backward, so the first one ascends.

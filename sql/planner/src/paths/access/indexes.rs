@@ -6,12 +6,14 @@ use alluvium_catalog::Index;
 use alluvium_catalog::access_method::{self, AccessMethod, KeyColumn, Ranges};
 use alluvium_types::collation::{Collator, key_holds_value};
 
-use super::implication::implies;
 use super::matcher::Operand;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
+use crate::proofs::implication::implies;
+use crate::proofs::keys::unique_width;
+use crate::proofs::nulls::is_declared_not_null;
 use crate::stored::BoundIndex;
 use crate::what_if::IndexChanges;
 
@@ -34,7 +36,7 @@ pub(super) struct IndexKey {
     pub expr: Scalar,
     /// Its type, order, collation and class.
     pub column: KeyColumn,
-    pub not_null: bool,
+    pub is_never_null: bool,
     /// An earlier key determines its value.
     pub is_repeat: bool,
 }
@@ -99,18 +101,18 @@ impl Planner<'_> {
                 Some(number) => over(scan, &bound.as_ref()?.expressions[number]),
                 None => Scalar::Column { id: scan.first + column.column, data_type: column.data_type },
             };
-            let not_null = table.columns.get(column.column).is_some_and(|own| own.not_null);
+            let is_never_null = is_declared_not_null(table, column.column);
             let is_repeat = keys.iter().any(|earlier| {
                 earlier.expr.same(&expr) && earlier.column.collator.as_ref().is_none_or(Collator::is_deterministic)
             });
-            keys.push(IndexKey { expr, column, not_null, is_repeat });
+            keys.push(IndexKey { expr, column, is_never_null, is_repeat });
         }
         Some(IndexInfo {
             index: shared.cloned(),
             method: access_method::of(index),
             width: index.map_or(keys.len(), |index| index.columns.len()),
             keys,
-            is_unique: index.is_none_or(|index| index.unique),
+            is_unique: unique_width(table, index).is_some(),
             condition: bound.and_then(|bound| bound.predicate.as_ref().map(|condition| over(scan, condition))),
         })
     }

@@ -6,7 +6,7 @@
 use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
 use alluvium_types::collation::Collator;
 use alluvium_types::functions::{Comparison, Intrinsic, Volatility};
-use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, search_fit};
 
 use super::indexes::IndexKey;
 use crate::binder::is_key_of;
@@ -14,6 +14,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
 use crate::plan::{KeyMatch, RangeEnd};
+use crate::proofs::casts::searchable_operand;
 use crate::rewrite::simplify::searchable;
 
 /// Whether a scalar reads none of `own` and gives one value as long as a search with it runs.
@@ -42,17 +43,16 @@ impl<'a> Operand<'a> {
         Self { expr, data_type: expr.data_type(), collator }
     }
 
-    /// Whether a scalar is the expression, itself or cast such that its order stays.
-    fn is(self, side: &Scalar) -> bool {
-        side.same(self.expr)
-            || matches!(side, Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) && expr.same(self.expr))
+    /// Whether a scalar is the expression, itself or under a cast that a search by a value of this type can disregard.
+    fn is(self, side: &Scalar, value: DataType) -> bool {
+        side.same(self.expr) || searchable_operand(side, value).is_some_and(|operand| operand.same(self.expr))
     }
 
     /// How well a search answers the comparison of `side` with a value of a type.
     fn fit(self, side: &Scalar, operator: Comparison, value: DataType) -> Option<SearchFit> {
         let (side, by) = side.ordered_by();
         match (by, self.collator) {
-            _ if !self.is(side) => None,
+            _ if !self.is(side, value) => None,
             (Some(_), own) => (by == own).then_some(SearchFit::Exact),
             (None, Some(own)) if operator != Comparison::Equal || !own.is_deterministic() => None,
             (None, _) => search_fit(self.data_type, value),
@@ -211,7 +211,7 @@ impl Matcher<'_> {
                 {
                     values.extend(end.values);
                     // A NULL beside an equal column leaves the comparison open, but has a place in the index.
-                    (is_lower, RangeEnd { values, included: end.included }, is_complete && rest[0].not_null)
+                    (is_lower, RangeEnd { values, included: end.included }, is_complete && rest[0].is_never_null)
                 }
                 // The index ends here, or goes another way: its rows with the same first column are all tested.
                 _ => (is_lower, RangeEnd { values, included: true }, false),
@@ -299,7 +299,11 @@ fn prefix_range(predicate: &Scalar, key: Operand<'_>) -> Option<(Scalar, Option<
     let Scalar::Call { function, args, .. } = predicate else { return None };
     let [side, Scalar::Literal { value: Datum::Text(pattern), .. }] = args.as_slice() else { return None };
     let is_text = matches!(key.data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Name);
-    if function.intrinsic() != Some(Intrinsic::Like) || !is_text || key.collator.is_some() || !key.is(side) {
+    if function.intrinsic() != Some(Intrinsic::Like)
+        || !is_text
+        || key.collator.is_some()
+        || !key.is(side, DataType::TEXT)
+    {
         return None;
     }
     let prefix = &pattern[..pattern.find(['%', '_', '\\']).unwrap_or(pattern.len())];

@@ -13,7 +13,6 @@
 
 mod candidates;
 mod create;
-pub(crate) mod implication;
 mod indexes;
 mod matcher;
 mod order;

@@ -4,10 +4,10 @@ use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
 use alluvium_types::DataType;
 use alluvium_types::functions::Intrinsic;
 
-use super::implication::implies;
 use super::indexes::{IndexInfo, IndexKey};
 use super::matcher::{Matcher, Operand, is_search_value};
 use crate::logical::scalar::{Order, Scalar};
+use crate::proofs::implication::implies;
 
 /// A demanded order under the predicates of a scan.
 pub(super) struct WantedOrder<'a> {
@@ -90,7 +90,7 @@ impl<'a> WantedOrder<'a> {
     }
 
     fn has_no_null(&self, key: &IndexKey) -> bool {
-        key.not_null
+        key.is_never_null
             || implies(self.matcher.predicates, &Scalar::IsNull { expr: Box::new(key.expr.clone()), negated: true })
     }
 }

@@ -5,13 +5,14 @@
 
 use alluvium_catalog::access_method::Ranges;
 
-use super::implication::implies;
 use super::indexes::{IndexInfo, IndexKey};
 use super::matcher::{Matcher, Operand, terms};
 use crate::Planner;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 use crate::plan::{IndexRange, KeyMatch};
+use crate::proofs::casts::estimated_column;
+use crate::proofs::implication::implies;
 
 /// A key is skipped only if the table has so many rows for each range that results.
 const ROWS_PER_SKIP: f64 = 64.0;
@@ -114,7 +115,7 @@ impl Planner<'_> {
             };
             let selectivity = match predicate {
                 // As so many equalities with unknown values, for a key whose array has no estimate of its own.
-                Scalar::Quantified { expr, .. } if crate::rewrite::simplify::column(expr).is_none() => {
+                Scalar::Quantified { expr, .. } if estimated_column(expr).is_none() => {
                     self.selectivity(predicate).min(count / cost::UNKNOWN_DISTINCT)
                 }
                 _ => self.selectivity(predicate),

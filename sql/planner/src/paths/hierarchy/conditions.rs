@@ -2,13 +2,14 @@
 
 use alluvium_catalog::PartitionSet;
 use alluvium_types::functions::Comparison;
-use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, search_fit};
 
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
 use crate::paths::access::is_search_value;
 use crate::plan::{KeyComparison, KeyCondition};
+use crate::proofs::casts::{keeps_order, searchable_operand};
 
 /// The operands of the conditions of all levels of one scan.
 pub(super) struct Operands {
@@ -35,10 +36,10 @@ impl Key<'_> {
         })
     }
 
-    /// The column that a scalar is, if the operator compares it as the bounds are compared.
-    fn compared(&self, scalar: &Scalar, operator: Comparison) -> Option<usize> {
+    /// The column that a scalar is, if the operator compares it with a value of this type as the bounds are compared.
+    fn compared(&self, scalar: &Scalar, operator: Comparison, value: DataType) -> Option<usize> {
         let (operand, by) = scalar.ordered_by();
-        let column = self.column(operand)?;
+        let column = self.column(operand).or_else(|| self.column(searchable_operand(operand, value)?))?;
         let is_equality = by.is_none() && matches!(operator, Comparison::Equal | Comparison::NotEqual);
         let own = self.set.collator(column);
         (own == by || is_equality && own.is_some_and(|own| own.is_deterministic())).then_some(column)
@@ -109,23 +110,25 @@ impl Operands {
                 let (operator, [left, right]) = (as_wanted(function.comparison()?), args.as_slice()) else {
                     return None;
                 };
-                let forward =
-                    key.compared(left, operator).and_then(|column| self.compare(column, operator, right, key));
-                forward
-                    .or_else(|| self.compare(key.compared(right, operator)?, operator.commutator(), left, key))
-                    .map(KeyCondition::Compare)
+                let mut compare = |side: &Scalar, operator: Comparison, value: &Scalar| {
+                    self.compare(key.compared(side, operator, value.data_type())?, operator, value, key)
+                };
+                let forward = compare(left, operator, right);
+                forward.or_else(|| compare(right, operator.commutator(), left)).map(KeyCondition::Compare)
             }
             Scalar::InList { expr, list, negated } => {
-                let (column, is_among) = (key.compared(expr, Comparison::Equal)?, *negated != wanted);
+                let is_among = *negated != wanted;
                 let operator = if is_among { Comparison::Equal } else { Comparison::NotEqual };
-                combine(
-                    list.iter().map(|value| self.compare(column, operator, value, key).map(KeyCondition::Compare)),
-                    !is_among,
-                )
+                let terms = list.iter().map(|value| {
+                    let column = key.compared(expr, operator, value.data_type())?;
+                    self.compare(column, operator, value, key).map(KeyCondition::Compare)
+                });
+                combine(terms, !is_among)
             }
             Scalar::Quantified { expr, operator, array, all } => {
                 let (operator, element) = (as_wanted(operator.comparison()?), array.data_type().element()?);
-                let comparison = self.operand(key.compared(expr, operator)?, operator, (array, element), key)?;
+                let comparison =
+                    self.operand(key.compared(expr, operator, element)?, operator, (array, element), key)?;
                 Some(KeyCondition::Quantified { comparison, all: *all == wanted })
             }
             _ => None,

@@ -117,7 +117,11 @@ impl Planner<'_> {
             substitute(&mut key, &own);
             key.same(expression)
         };
-        let complete = scan.table.indexes.iter().filter(|index| index.valid && index.predicate.is_none());
+        let complete = scan
+            .table
+            .indexes
+            .iter()
+            .filter(|index| crate::proofs::keys::has_all_rows(&self.context.catalog, &scan.table, index));
         let mut bound =
             complete.flat_map(|index| crate::stored::BoundIndex::of(index, &scan.table, &self.context.eval));
         scan.table.is_partitioned() && bound.any(|index| index.expressions.iter().any(is_same))

@@ -11,6 +11,7 @@ use crate::PlanContext;
 use crate::binder::bind_over_row;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
+use crate::proofs::nulls::is_declared_not_null;
 
 /// Whether the valid checks of a partition, with NOT NULL, exclude all other partitions and all keys that have none, at every level.
 pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -> Result<bool> {
@@ -19,7 +20,7 @@ pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -
         let condition = bind_over_row(&check.expression.expression(Some(table))?, table, None, context)?;
         // NULL meets a check, so it counts only if it cannot be NULL.
         let may_be_null = |part: &Scalar| match part {
-            Scalar::Column { id, .. } => !table.columns[*id].not_null,
+            Scalar::Column { id, .. } => !is_declared_not_null(table, *id),
             Scalar::Literal { value, .. } => value.is_null(),
             Scalar::Call { function, .. } => function.comparison().is_none() && part.as_sort_key().is_none(),
             Scalar::And(_) | Scalar::Or(_) | Scalar::InList { .. } => false,

@@ -9,13 +9,13 @@
 
 use smallvec::SmallVec;
 
-use super::keys::{equi_sides, of_one_type};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
-use crate::rewrite::equivalence::{EquivalenceClasses, equated_columns};
+use crate::proofs::equality::{equi_sides, of_one_type, strict_equi_sides};
+use crate::proofs::equivalence::{EquivalenceClasses, equated_columns};
 
 /// Leaves are numbered; sets of leaves are bits.
 pub(super) type Leaves = u64;
@@ -275,7 +275,7 @@ impl<'r> JoinGraph<'r> {
             return None;
         }
         let key = |condition: &Scalar| {
-            let (a, b) = equi_sides(condition).filter(|_| !matches!(condition, Scalar::Distinct { .. }))?;
+            let (a, b) = strict_equi_sides(condition)?;
             [(a, b), (b, a)].into_iter().find_map(|(own, other)| match own {
                 Scalar::Column { id, .. }
                     if leaf.columns.contains(*id) && !ColumnSet::of(other).intersects(&leaf.columns) =>

@@ -5,13 +5,13 @@
 
 use super::graph::{Condition, EqualColumns, JoinGraph, Leaves, members};
 use super::inputs::Input;
-use super::keys::equi_sides;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 use crate::plan::JoinKind;
-use crate::statistics::estimate::unique_keys;
+use crate::proofs::equality::equi_sides;
+use crate::proofs::keys::includes_key;
 
 /// The least share of rows that is expected to lack a match.
 const MIN_UNMATCHED: f64 = 0.1;
@@ -42,7 +42,7 @@ impl JoinSizes {
                 continue;
             }
             group.iter().for_each(|at| selectivities[*at] = planner.selectivity(&graph.conditions[*at].scalar));
-            if let Some(values) = composite_key_values(graph, inputs, &group) {
+            if let Some(values) = composite_key_values(planner, graph, inputs, &group) {
                 let together: f64 = group.iter().map(|at| selectivities[*at]).product();
                 let narrowest = group.iter().copied().min_by(|a, b| selectivities[*a].total_cmp(&selectivities[*b]));
                 selectivities[narrowest.unwrap_or(at)] /= (values * together).clamp(f64::MIN_POSITIVE, 1.0);
@@ -94,14 +94,17 @@ impl JoinSizes {
 
 /// Several equalities between two leaves are not independent. Their columns together have as many values as the table whose unique key
 /// they cover has rows, and never more than the larger side.
-fn composite_key_values(graph: &JoinGraph<'_>, inputs: &[Input<'_>], equalities: &[usize]) -> Option<f64> {
+fn composite_key_values(
+    planner: &Planner<'_>,
+    graph: &JoinGraph<'_>,
+    inputs: &[Input<'_>],
+    equalities: &[usize],
+) -> Option<f64> {
     let [first, _, ..] = equalities else { return None };
     let equated: ColumnSet =
         equalities.iter().filter_map(|at| graph.conditions[*at].columns).flat_map(|(a, b)| [a, b]).collect();
     let covers_key = |at: &usize| {
-        graph.leaves[*at].scan().is_some_and(|(scan, _)| {
-            unique_keys(&scan.table).any(|key| key.iter().all(|position| equated.contains(scan.first + position)))
-        })
+        graph.leaves[*at].scan().is_some_and(|(scan, _)| includes_key(&planner.context.catalog, scan, &equated))
     };
     let (pair, rows) = (graph.conditions[*first].leaves, |at: usize| inputs[at].table_rows.unwrap_or(inputs[at].rows));
     members(pair).filter(covers_key).map(rows).reduce(f64::max).or_else(|| members(pair).map(rows).reduce(f64::max))

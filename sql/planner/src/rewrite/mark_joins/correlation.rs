@@ -7,7 +7,7 @@ use crate::binder::same_type_operator;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, Scalar};
-use crate::paths::join::keys::equi_sides;
+use crate::proofs::equality::equi_sides;
 
 /// A comparison of a value of the subquery with one of the outer row.
 pub(super) struct Tie {

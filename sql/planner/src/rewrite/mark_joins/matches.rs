@@ -11,7 +11,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::Demand;
 use crate::plan::JoinKind;
-use crate::rewrite::equal_values::depends_only_on;
+use crate::proofs::equal_values::depends_only_on;
 
 /// The most rows of a subquery for each key. A columnar hash join tests all of them, while the row engine stops at the first match.
 const MAX_ROWS_PER_KEY: f64 = 100.0;

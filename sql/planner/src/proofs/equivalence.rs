@@ -1,13 +1,12 @@
 //! Equivalence classes: sets of columns that equalities make equal. With `a.x = b.x`, the condition `a.x = $1` also holds of
 //! `b.x`, and can search an index there. The original equalities stay.
 //!
-//! An equality counts only within a family of types that compare without a conversion. That of a timestamp with a timestamp with
-//! time zone is not transitive, and one under a nondeterministic collation compares sort keys, not columns.
+//! An equality counts only within a family of types: see [`super::equality`].
 
-use alluvium_types::{BaseType, DataType};
+use alluvium_types::DataType;
 use hashbrown::HashMap;
 
-use super::simplify::{column, equality};
+use super::equality::{equated, is_one_family};
 use crate::Planner;
 use crate::binder::calls::resolve::{builtin_operator, is_relabelling};
 use crate::logical::column_set::ColumnSet;
@@ -72,27 +71,6 @@ pub(crate) fn equated_columns(condition: &Scalar) -> Option<(ColumnId, ColumnId)
     let mut sides = equated(condition);
     let (a, b) = (sides.next()?.0, sides.next()?.0);
     (a != b).then_some((a, b))
-}
-
-/// Each side of such an equality that is a column, with the other side.
-pub(super) fn equated(condition: &Scalar) -> impl Iterator<Item = (ColumnId, &Scalar)> {
-    let sides = equality(condition).filter(|(a, b)| is_one_family(a.data_type(), b.data_type()));
-    sides.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).filter_map(|(own, other)| {
-        let (id, data_type) = column(own)?;
-        is_one_family(data_type, own.data_type()).then_some((id, other))
-    })
-}
-
-fn is_one_family(a: DataType, b: DataType) -> bool {
-    let family = |of: DataType| match of.base {
-        _ if of.array => of,
-        BaseType::Int2 | BaseType::Int4 => DataType::INT8,
-        BaseType::Float4 => DataType::FLOAT8,
-        BaseType::Varchar | BaseType::Name => DataType::TEXT,
-        BaseType::Regclass | BaseType::Regtype | BaseType::Regproc | BaseType::Regnamespace => DataType::OID,
-        _ => of,
-    };
-    family(a).same_type(family(b)) && !a.is_pseudo_record()
 }
 
 /// `left = right`, if a built-in operator takes both as they are.
@@ -186,7 +164,7 @@ impl Planner<'_> {
 
     /// The new conditions `column = value`, with their columns, that follow for the columns which `links` equate. They hold for
     /// those combinations of the inputs' rows that meet `links` and `others`.
-    pub(super) fn implied_constants(
+    pub(crate) fn implied_constants(
         &self,
         inputs: &[&Rel],
         links: &[Scalar],

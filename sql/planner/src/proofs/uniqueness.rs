@@ -1,13 +1,13 @@
 //! Proofs that a subtree has at most one row, in all or for given values of some columns. They rest on its form and on unique
 //! keys, never on estimates.
 
-use super::equivalence::equated;
+use super::equality::equated;
+use super::keys::includes_key;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
-use crate::statistics::estimate::unique_keys;
 
 impl Planner<'_> {
     /// Whether a subtree is certain to have at most one row each time that it runs.
@@ -15,16 +15,18 @@ impl Planner<'_> {
         self.is_unique_on(rel, &ColumnSet::default())
     }
 
+    /// Whether at most one row of a subtree meets the conditions of a join, for any row of the other side.
+    pub(crate) fn has_single_match(&self, rel: &Rel, conditions: &[Scalar]) -> bool {
+        self.has_unique_match(rel, conditions, &ColumnSet::default())
+    }
+
     /// Whether at most one row of a run matches strict equalities on these columns, each within its type's family. Rows with a
     /// NULL in one of them may repeat.
-    pub(crate) fn is_unique_on(&self, rel: &Rel, columns: &ColumnSet) -> bool {
+    fn is_unique_on(&self, rel: &Rel, columns: &ColumnSet) -> bool {
         match rel {
             Rel::Values { rows, .. } => rows.len() <= 1,
             Rel::Cte { id, .. } => self.derived.single_ctes.contains(id),
-            // A key does not span the children of a table.
-            Rel::Scan(scan) if !scan.inherit || scan.table.is_partitioned() => {
-                unique_keys(&scan.table).any(|key| key.iter().all(|position| columns.contains(scan.first + position)))
-            }
+            Rel::Scan(scan) => includes_key(&self.context.catalog, scan, columns),
             Rel::Filter { input, predicates } => self.has_unique_match(input, predicates, columns),
             Rel::Join { kind: JoinKind::Semi | JoinKind::Anti, left, .. } => self.is_unique_on(left, columns),
             Rel::Join { kind: JoinKind::Inner, left, right, on }
@@ -86,7 +88,7 @@ impl Planner<'_> {
 }
 
 /// The `given` columns, and those of `own` that conditions equate with a value that reads none of `own`.
-pub(super) fn fixed_columns(conditions: &[Scalar], own: &ColumnSet, given: &ColumnSet) -> ColumnSet {
+fn fixed_columns(conditions: &[Scalar], own: &ColumnSet, given: &ColumnSet) -> ColumnSet {
     let mut fixed = given.clone();
     for (id, value) in conditions.iter().flat_map(equated) {
         if own.contains(id) && !value.is_volatile() && !ColumnSet::of(value).intersects(own) {

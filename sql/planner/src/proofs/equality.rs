@@ -1,0 +1,66 @@
+//! The equalities that agree with the identity of values, by which rows are hashed, sorted, grouped and kept unique.
+//!
+//! They are the built-in `=` within a family of types that compare without a conversion. Such an equality is transitive, and a value
+//! equals at most one of several distinct values. That of a timestamp with a timestamp with time zone has neither property.
+
+use alluvium_types::{BaseType, DataType};
+
+use super::casts::exact_column;
+use crate::binder::same_type_operator;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::rewrite::simplify::equality;
+
+/// Both sides of an equality, or of IS NOT DISTINCT FROM, that hashing or grouping can decide.
+pub(crate) fn equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
+    let (left, right) = match condition {
+        Scalar::Distinct { left, right, negated: true } => (left.as_ref(), right.as_ref()),
+        other => equality(other).filter(|(left, right)| hash_alike(left.data_type(), right.data_type()))?,
+    };
+    let is_key = |side: &Scalar| !side.is_volatile() && !side.has_subquery();
+    (is_key(left) && is_key(right)).then_some((left, right))
+}
+
+/// The same for a strict equality, which no NULL meets.
+pub(crate) fn strict_equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
+    equi_sides(condition).filter(|_| !matches!(condition, Scalar::Distinct { .. }))
+}
+
+/// Brings an equality of a date with a timestamp, or of one with a time zone, to one type. It then has [`equi_sides`].
+pub(crate) fn of_one_type(condition: &mut Scalar) {
+    let Scalar::Call { function, args, .. } = condition else { return };
+    if !function.is_equality() {
+        return;
+    }
+    if let Some(operator) = same_type_operator(function) {
+        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(&operator)).collect();
+        *function = operator;
+    }
+}
+
+/// Each side of a strict equality within one family that is a column, with the other side. The column may have a cast that keeps its
+/// value.
+pub(super) fn equated(condition: &Scalar) -> impl Iterator<Item = (ColumnId, &Scalar)> {
+    let sides = equality(condition).filter(|(a, b)| is_one_family(a.data_type(), b.data_type()));
+    sides.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).filter_map(|(own, other)| {
+        let (id, data_type) = exact_column(own)?;
+        is_one_family(data_type, own.data_type()).then_some((id, other))
+    })
+}
+
+/// Whether two types are of one family. Anonymous records are not, because the types of their fields are unknown.
+pub(super) fn is_one_family(a: DataType, b: DataType) -> bool {
+    hash_alike(a, b) && !a.is_pseudo_record()
+}
+
+/// Whether equal values of two types have equal hashes.
+fn hash_alike(a: DataType, b: DataType) -> bool {
+    let family = |of: DataType| match of.base {
+        _ if of.array => of,
+        BaseType::Int2 | BaseType::Int4 => DataType::INT8,
+        BaseType::Float4 => DataType::FLOAT8,
+        BaseType::Varchar | BaseType::Name => DataType::TEXT,
+        BaseType::Regclass | BaseType::Regtype | BaseType::Regproc | BaseType::Regnamespace => DataType::OID,
+        _ => of,
+    };
+    family(a).same_type(family(b))
+}
