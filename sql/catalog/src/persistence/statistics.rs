@@ -28,6 +28,10 @@ pub(crate) struct StoredColumnStatistics {
     data_type: DataType,
     null_fraction: f64,
     distinct: f64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    width_bytes: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    correlation: Option<f32>,
     common: Vec<(Option<String>, f64)>,
     histogram: Vec<Option<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +69,8 @@ impl StoredColumnStatistics {
             data_type: column.data_type,
             null_fraction: column.null_fraction,
             distinct: column.distinct,
+            width_bytes: column.width_bytes,
+            correlation: column.correlation,
             common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
             histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
             elements: column
@@ -80,6 +86,8 @@ impl StoredColumnStatistics {
             data_type: self.data_type,
             null_fraction: self.null_fraction,
             distinct: self.distinct,
+            width_bytes: self.width_bytes,
+            correlation: self.correlation,
             common: self.common.into_iter().map(|(text, share)| Ok((datum(text)?, share))).collect::<Result<_>>()?,
             histogram: self.histogram.into_iter().map(datum).collect::<Result<_>>()?,
             elements: match self.elements {

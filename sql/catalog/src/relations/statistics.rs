@@ -44,6 +44,10 @@ pub struct ColumnStatistics {
     pub null_fraction: f64,
     /// Distinct values, estimated.
     pub distinct: f64,
+    /// Mean width of the values that are not NULL, in bytes. `None` in the statistics that version 0.3.0 has stored.
+    pub width_bytes: Option<u32>,
+    /// Correlation between the order of the rows and that of their values, -1 to 1. `None` without two values that can be sorted.
+    pub correlation: Option<f32>,
     /// Most common values with their share of all rows, most common first.
     pub common: Vec<(Datum, f64)>,
     /// Bounds of equally full buckets of the other values, ascending.
@@ -58,6 +62,8 @@ impl Default for ColumnStatistics {
             data_type: DataType::UNKNOWN,
             null_fraction: 0.0,
             distinct: 0.0,
+            width_bytes: None,
+            correlation: None,
             common: Vec::new(),
             histogram: Vec::new(),
             elements: None,

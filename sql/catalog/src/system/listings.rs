@@ -151,6 +151,8 @@ pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics)
     let (values, shares): (Vec<Datum>, Vec<f32>) =
         found.common.iter().map(|(value, share)| (value.clone(), *share as f32)).unzip();
     rows.amend("null_frac", Datum::Float4(found.null_fraction as f32));
+    rows.amend("avg_width", found.width_bytes.map_or(Datum::Null, |bytes| Datum::Int4(bytes.cast_signed())));
+    rows.amend("correlation", found.correlation.map_or(Datum::Null, Datum::Float4));
     rows.amend("n_distinct", Datum::Float4(found.distinct as f32));
     rows.amend("most_common_vals", any_array(found.data_type, values));
     rows.amend("most_common_freqs", if shares.is_empty() { Datum::Null } else { float4_array(shares) });

@@ -602,11 +602,15 @@ fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (at, column) in statistics.columns.iter().enumerate().take(table.columns.len()) {
             row!(rows,
                 starelid: table.oid, staattnum: at as i16 + 1, stanullfrac: column.null_fraction as f32,
-                stadistinct: column.distinct as f32,
+                stawidth: column.width_bytes.unwrap_or(0).cast_signed(), stadistinct: column.distinct as f32,
                 stakind1: if column.common.is_empty() { 0i16 } else { 1 },
                 stakind2: if column.histogram.is_empty() { 0i16 } else { 2 },
                 stanumbers1: super::rows::float4_array(column.common.iter().map(|(_, share)| *share as f32)),
                 stavalues1: Datum::Null.to_datum());
+            if let Some(correlation) = column.correlation {
+                rows.amend("stakind3", Datum::Int2(3));
+                rows.amend("stanumbers3", super::rows::float4_array([correlation]));
+            }
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::analyze_elements::element_statistics;
+use super::layout::{correlation, mean_width_bytes};
 use super::sample::{Sample, SampleLimits, sample_table};
 use super::sorted_values::{SampledValue, group};
 use crate::transaction::DdlTransaction;
@@ -98,9 +99,10 @@ pub(crate) fn forget_values(work: &mut DdlTransaction<'_>, table: Oid, column: u
 pub(super) fn gather(work: &DdlTransaction<'_>, table: &Table, limits: SampleLimits) -> Result<TableStatistics> {
     let (sample, mut statistics) = sample_table(work, table, limits)?;
     let rows = statistics.rows;
-    for at in 0..table.columns.len() {
+    for (at, column) in table.columns.iter().enumerate() {
         work.statement().interrupt().check()?;
-        statistics.columns.push(column_statistics(table, at, &sample, rows));
+        let unique = alluvium_planner::is_unique_column(&work.catalog, table, at);
+        statistics.columns.push(column_statistics(column, unique, at, &sample, rows));
     }
     for object in &table.statistics_objects {
         statistics.extended.extend(super::analyze_extended::gather(work, table, object, &sample, rows)?);
@@ -139,13 +141,12 @@ fn evaluate(
             rows.push((*leaf, vec![evaluator.evaluate(&expr, row)?]));
         }
     }
-    Ok(Sample { rows, share: sample.share })
+    Ok(Sample { rows, share: sample.share, long_value_bytes: Vec::new() })
 }
 
 /// The statistics of one position in a sample of computed rows with these types.
 pub(super) fn expression_statistics(types: &[DataType], at: usize, sample: &Sample, rows: f64) -> ColumnStatistics {
-    let columns = types.iter().map(|data_type| Column::new("", *data_type)).collect();
-    let mut found = column_statistics(&Table::new(0, 0, "", columns, Default::default()), at, sample, rows);
+    let mut found = column_statistics(&Column::new("", types[at]), false, at, sample, rows);
     if needs_shape(types[at]) {
         found.forget_values();
     }
@@ -162,12 +163,10 @@ pub(crate) fn is_unread(column: &Column, value: &Datum) -> bool {
     matches!(value, Datum::Bool(_)) && column.may_be_long()
 }
 
-fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
+/// The statistics of the column at a position of the sample's rows. `unique`: the column is a key by itself.
+fn column_statistics(column: &Column, unique: bool, at: usize, sampled: &Sample, rows: f64) -> ColumnStatistics {
     let sample = &sampled.rows;
-    let column = &table.columns[at];
     let mut found = ColumnStatistics { data_type: column.data_type, ..ColumnStatistics::default() };
-    let unique = table.primary_key.as_ref().is_some_and(|key| key.columns == [at])
-        || table.indexes.iter().any(|index| index.is_key() && index.columns.iter().all(|column| column.column == at));
     if column.dropped || sample.is_empty() {
         return found;
     }
@@ -182,11 +181,14 @@ fn column_statistics(table: &Table, at: usize, sampled: &Sample, rows: f64) -> C
     }
     let (total, read) = (sample.len() as f64, values.len() + long);
     found.null_fraction = (sample.len() - read) as f64 / total;
+    let long_bytes = sampled.long_value_bytes.get(at).copied().unwrap_or(0.0);
+    found.width_bytes = Some(mean_width_bytes(column.data_type, &values, long, long_bytes));
     if read == 0 {
         return found;
     }
     let unsorted: Vec<&Datum> = values.iter().map(|own| own.value).collect();
     let mut groups = group(&mut values);
+    found.correlation = correlation(column.data_type, &groups);
     let non_null_rows = rows * (1.0 - found.null_fraction);
     let once = (groups.iter().filter(|equal| equal.len() == 1).count() + long) as f64;
     let leaf = |value: &SampledValue<'_>| sample[value.row as usize].0;

@@ -89,7 +89,7 @@ fn key_values(
             rows.push((*leaf, columns.chain(computed).collect::<Result<_>>()?));
         }
     }
-    Ok((types, Sample { rows, share: sample.share }))
+    Ok((types, Sample { rows, share: sample.share, long_value_bytes: Vec::new() }))
 }
 
 /// For each row, a number that equal values of a key share.

@@ -43,6 +43,8 @@ pub(crate) struct Sample {
     pub rows: Vec<(u64, Row)>,
     /// The share of the leaves that was read.
     pub share: f64,
+    /// For each column of a table, the mean bytes that a row keeps of a long value. Computed rows have no such values.
+    pub long_value_bytes: Vec<f64>,
 }
 
 impl Sample {
@@ -81,6 +83,8 @@ pub(super) fn sample_table(
     let estimated_rows = estimate_rows(table, &work.catalog, &**work.context.transaction)?;
     let (mut seen, mut bytes, mut leaf, mut rows) = (0u64, 0u64, 0u64, 0.0);
     let (mut kept, mut fingerprint) = (KeptRows::new(limits), FingerprintBuilder::default());
+    // For each column, the number of its long values and their bytes in the rows.
+    let mut long_values = vec![(0u64, 0u64); table.columns.len()];
     for source in sources {
         let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
         let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
@@ -110,7 +114,15 @@ pub(super) fn sample_table(
                         fingerprint.offer(hash, cursor.key(), cursor.value());
                     }
                     row.clear();
-                    decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
+                    let reader = codec.reader(cursor.value())?;
+                    decode_columns(&reader, &decoders, &statement, &mut row)?;
+                    for (field, stored) in reader.long_fields() {
+                        // A dropped column of a partition has no position in its parent.
+                        if let Some(at) = positions.iter().position(|own| *own == Some(field)) {
+                            long_values[at].0 += 1;
+                            long_values[at].1 += stored.len() as u64;
+                        }
+                    }
                     let row = positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at])));
                     // The rows of a whole tree are chosen one by one, as if each had a leaf of its own.
                     leaf += u64::from(chosen.share >= 1.0);
@@ -120,7 +132,9 @@ pub(super) fn sample_table(
         }
         rows += ((seen - seen_before) as f64 * chosen.scale).round();
     }
-    let sample = Sample { rows: kept.rows.into_iter().map(|(_, leaf, row)| (leaf, row)).collect(), share };
+    let long_value_bytes = long_values.iter().map(|(count, bytes)| *bytes as f64 / (*count).max(1) as f64).collect();
+    let sample =
+        Sample { rows: kept.rows.into_iter().map(|(_, leaf, row)| (leaf, row)).collect(), share, long_value_bytes };
     let (row_bytes, fingerprint) = (bytes as f64 / seen.max(1) as f64, fingerprint.finish(estimated_rows));
     Ok((sample, TableStatistics { rows, row_bytes, fingerprint, ..TableStatistics::default() }))
 }

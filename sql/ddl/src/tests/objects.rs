@@ -50,6 +50,8 @@ fn every_kind_comes_back() {
         data_type: DataType::TEXT,
         null_fraction: 0.1,
         distinct: 3.0,
+        width_bytes: Some(3),
+        correlation: Some(-0.5),
         common: vec![(Datum::text("é"), 0.5), (Datum::Null, 0.25)],
         histogram: vec![Datum::text("a"), Datum::text("")],
         elements: Some(alluvium_catalog::ElementStatistics {
