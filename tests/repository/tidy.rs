@@ -40,6 +40,7 @@ const CRATES: &[&str] = &[
     "alluvium",
     "tests/features",
     "tests/history",
+    "tests/sql/schedules",
     "tests/sim",
 ];
 
