@@ -37,6 +37,10 @@ jobs:
               cargo test --locked --release --test program work_oracle::queries -- --nocapture
           - name: forms of queries
             command: ALLUVIUM_FORMS=all cargo test --locked --test program query_forms -- --nocapture
+          - name: oracle of locks
+            command: >-
+              tests/setup && ALLUVIUM_SCHEDULES_SEED=$SEED ALLUVIUM_SCHEDULES_SEEDS=20000
+              cargo test --locked --release --test program lock_oracle:: -- --nocapture
           - name: fuzz targets
             command: >-
               ALLUVIUM_FUZZ_SEED=$SEED ALLUVIUM_FUZZ_SECONDS=600

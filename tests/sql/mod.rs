@@ -7,6 +7,7 @@ pub(crate) mod columnar_parts;
 pub(crate) mod differential;
 pub(crate) mod interleavings;
 pub(crate) mod isolation;
+pub(crate) mod lock_oracle;
 pub(crate) mod migrations;
 pub(crate) mod options;
 pub(crate) mod parquet;
