@@ -31,9 +31,9 @@ pub(super) struct Locks {
     savepoints: Vec<(SavepointId, Mark)>,
 }
 
-/// The locks at a savepoint.
+/// The locks at a savepoint, or at the beginning of a probe.
 #[derive(Clone, Default)]
-struct Mark {
+pub(super) struct Mark {
     /// Including those on disk.
     rows: u64,
     advisory: usize,
@@ -143,29 +143,45 @@ impl Locks {
         }
     }
 
-    pub fn savepoint(&mut self, id: SavepointId) {
+    /// The present locks. Unlike a savepoint, the mark is not affected by the release of savepoints. It must be given to [`Locks::forget`].
+    pub fn mark(&self) -> Mark {
         let rows = self.row_position();
         let reservations = self.reservations.as_ref().map(|reservations| reservations.savepoint());
-        let mark = Mark { rows, reservations, advisory: self.advisory.len(), tables: self.tables.clone() };
-        self.savepoints.push((id, mark));
+        Mark { rows, reservations, advisory: self.advisory.len(), tables: self.tables.clone() }
+    }
+
+    /// Ends the use of a mark and of all later ones; the locks stay.
+    pub fn forget(&self, mark: &Mark) {
+        if let Some(reservations) = &self.reservations {
+            reservations.release(mark.reservations.unwrap_or(SavepointId(0)));
+        }
+    }
+
+    /// Gives back the locks taken after a mark, and makes those as weak as they were that have got stronger.
+    pub fn return_to(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
+        self.release_after(table, mark, handover);
+        self.tables.clone_from(&mark.tables);
+    }
+
+    pub fn savepoint(&mut self, id: SavepointId) {
+        self.savepoints.push((id, self.mark()));
     }
 
     /// Forgets a savepoint and those after it; the locks stay.
     pub fn release_savepoint(&mut self, id: SavepointId) {
         let position = self.savepoints.partition_point(|(known, _)| *known < id);
-        if let (Some(reservations), Some((_, mark))) = (&self.reservations, self.savepoints.get(position)) {
-            reservations.release(mark.reservations.unwrap_or(SavepointId(0)));
+        if let Some((_, mark)) = self.savepoints.get(position) {
+            self.forget(mark);
         }
         self.savepoints.truncate(position);
     }
 
-    /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger.
+    /// [`Locks::return_to`] for a savepoint, which stays.
     pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, handover: Handover) {
         let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);
         let mark = self.savepoints[position].1.clone();
-        self.release_after(table, &mark, handover);
-        self.tables = mark.tables;
+        self.return_to(table, &mark, handover);
     }
 
     /// Releases all locks.

@@ -6,7 +6,8 @@
 //! statement runs between them.
 //!
 //! A nested statement may change such a row meanwhile. If it has deleted the row, or updated other columns, the outcome is as if the held
-//! update had come first. Where that cannot be told, the statement fails with 27000.
+//! update had come first. If it has given one of the held update's columns another value, the statement fails with 27000. An assignment
+//! that leaves such a column as it was counts as one that came before the held update.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{CursorMark, RowLockMode};

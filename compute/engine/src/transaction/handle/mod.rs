@@ -488,17 +488,16 @@ impl Transaction for EngineTransaction {
     }
 
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
-        /// A savepoint of the locks alone, later than all others.
-        const PROBE: SavepointId = SavepointId(!0);
-        self.shared.state.lock().locks.savepoint(PROBE);
+        // The probe may compute an index expression, whose function can set savepoints of its own.
+        let mark = self.shared.state.lock().locks.mark();
         let under_earlier_locks = self.dependencies.under_locks();
         let keeps = probe();
         let mut state = self.shared.state.lock();
         if !matches!(keeps, Ok(true)) && !state.finished {
             self.end_exception_since(under_earlier_locks);
-            state.locks.rollback_to(&self.engine.locks, PROBE, self.handover());
+            state.locks.return_to(&self.engine.locks, &mark, self.handover());
         }
-        state.locks.release_savepoint(PROBE);
+        state.locks.forget(&mark);
         keeps
     }
 
