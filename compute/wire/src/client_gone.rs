@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{Interrupt, InterruptReason};
 use parking_lot::Mutex;
 
@@ -44,11 +45,12 @@ impl Watched {
         self.state.load(Ordering::Relaxed) != IDLE
     }
 
-    /// Whether one piece of work has been computing on a worker of the runtime since the last call.
+    /// Whether one piece of work has been computing or sleeping on a worker of the runtime since the last call.
     pub(super) fn stays_on_worker(&self) -> bool {
         let (from, to) = match self.interrupt.wait() {
+            None | Some(Wait::Sleep) => (ON_WORKER, SEEN_ON_WORKER),
+            // The engine waits in a blocking section, which has no worker.
             Some(_) => (SEEN_ON_WORKER, ON_WORKER),
-            None => (ON_WORKER, SEEN_ON_WORKER),
         };
         self.state.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed) == Err(SEEN_ON_WORKER)
     }

@@ -41,7 +41,7 @@ impl Hooks {
             let Some(placement) = weak_placement.upgrade() else { return };
             match announcement {
                 Announcement::LongWork => placement.give_worker_away(),
-                // The engine waits in a blocking section, which gives the worker away by itself.
+                // The engine waits in a blocking section, which gives the worker away by itself. Other waits announce long work.
                 Announcement::Wait(_) => placement.keep_thread(),
                 Announcement::Output => {}
             }

@@ -109,12 +109,16 @@ impl Socket {
                 }
             }
             Waiter::Thread { may_have_input, awaited } => {
-                let received = if *may_have_input { self.receive(buffer)? } else { Received::Nothing };
+                // A connection that is always busy, such as a replication stream with a backlog, asks again without any wait.
+                let is_asked_again = *awaited & libc::POLLIN != 0;
+                let received =
+                    if *may_have_input || is_asked_again { self.receive(buffer)? } else { Received::Nothing };
                 *may_have_input = received == Received::MayHaveMore;
                 if received == Received::Nothing {
                     *awaited |= libc::POLLIN;
                     return Poll::Pending;
                 }
+                *awaited &= !libc::POLLIN;
                 Poll::Ready(Ok(()))
             }
         }

@@ -469,6 +469,8 @@ impl SessionContext {
 
     /// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
     fn sleep(&self, seconds: f64) -> Result<Datum> {
+        /// The watchdog's request to give a worker away takes effect only at a poll.
+        const POLL_US: u64 = 200_000;
         if seconds.is_nan() || seconds <= 0.0 {
             return Ok(Datum::text(""));
         }
@@ -483,7 +485,7 @@ impl SessionContext {
             }
             let left_us = end_us.saturating_sub((self.server.clock)());
             match u64::try_from(left_us) {
-                Ok(left_us) if left_us > 0 => blocking::park(std::time::Duration::from_micros(left_us)),
+                Ok(left_us) if left_us > 0 => blocking::park(std::time::Duration::from_micros(left_us.min(POLL_US))),
                 _ => break Ok(Datum::text("")),
             }
         };

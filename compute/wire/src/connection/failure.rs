@@ -43,7 +43,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn roll_back_and_confirm(&mut self, error: SqlError) -> SqlError {
         // The rollback clears the interrupt. It comes first, so that other sessions do not wait for its locks meanwhile.
         let interrupted = self.hooks.interrupt.check();
-        self.session.statement_failed();
+        if self.session.commit_is_quick() {
+            self.session.statement_failed();
+        } else {
+            // The writes and locks of a large transaction take long to free.
+            tokio::task::block_in_place(|| self.session.statement_failed());
+        }
         if self.session.context().may_answer() {
             return error;
         }

@@ -133,7 +133,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub async fn run(mut self) -> End {
         let placement = self.hooks.placement.clone();
         let end = placement.drive(self.serve()).await;
-        if self.session.has_temporary_objects() || self.session.has_temporary_slots() {
+        if self.session.has_temporary_objects() || self.session.has_temporary_slots() || !self.session.commit_is_quick()
+        {
             tokio::task::block_in_place(|| self.session.close());
         }
         end

@@ -1,7 +1,7 @@
 //! Replication commands, and the CopyBoth sub-protocol that follows START_REPLICATION.
 //!
 //! Changes are decoded only when the output has been written, so a stalled consumer costs one buffer. Its messages are read
-//! meanwhile. A stream has a thread only while it decodes.
+//! meanwhile. A stream that has nothing to decode keeps no thread.
 
 use std::time::Duration;
 

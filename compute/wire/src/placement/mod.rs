@@ -34,7 +34,7 @@ const IDLE_LIMIT: Duration = Duration::from_millis(10);
 /// The pieces of point work in a row after which a connection becomes a task again. A prepared statement has two or three.
 const POINT_WORK_LIMIT: u32 = 16;
 /// The longest wait until another thread has taken over a worker. If none has, the watchdog repeats the offer.
-const HAND_OVER_LIMIT: Duration = Duration::from_millis(2);
+const HAND_OVER_LIMIT: Duration = Duration::from_millis(50);
 
 /// The places where a connection is polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ impl Placement {
             return;
         }
         // A blocking section queues the worker for the runtime's pool of threads, and takes it back at its end unless one of them has
-        // started it. That queue is served in order, so the worker has been taken when a later entry has run.
+        // started it. That queue is served in order, so another thread has the worker in hand when a later entry has run.
         block_in_place(|| {
             let (sender, has_run) = std::sync::mpsc::sync_channel(1);
             tokio::task::spawn_blocking(move || sender.send(()));

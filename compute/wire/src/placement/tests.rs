@@ -153,6 +153,22 @@ async fn a_waker_ends_the_wait_for_a_socket() {
     assert!(!parker.wait(Some(&socket), Duration::from_millis(1)), "each wake-up counts once");
 }
 
+/// A replication stream with a backlog looks for its consumer's messages between its writes, and never waits.
+#[tokio::test]
+async fn a_detached_socket_gives_its_input_to_a_connection_that_never_waits() {
+    let (mut client, mut served) = connected_pair().await;
+    let socket = served.socket().clone();
+    let _detached = socket.detach();
+    assert!(futures::FutureExt::now_or_never(served.read(&mut [0])).is_none());
+    client.write_all(b"x").await.expect("it is sent");
+    let is_read = async {
+        while futures::FutureExt::now_or_never(served.read(&mut [0])).is_none() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, is_read).await.expect("the byte arrives");
+}
+
 #[tokio::test]
 async fn a_closed_socket_is_noticed_behind_unread_input() {
     let (_open_client, open) = connected_pair().await;

@@ -3,7 +3,6 @@
 //! long work (`sql/executor/src/context.rs`).
 
 use alluvium_catalog::terms::TermClass;
-use alluvium_types::functions::Volatility;
 
 use super::{Expr, IndexRange, KeyMatch, Node, Plan, RowSearch, SubqueryKind};
 
@@ -22,19 +21,6 @@ impl Plan {
             fires |= plan.result_relation().is_some_and(|target| !target.triggers.is_empty())
         });
         fires
-    }
-
-    /// Whether it calls a function that may have a side effect.
-    pub fn calls_volatile(&self) -> bool {
-        fn is_volatile(expr: &Expr) -> bool {
-            let mut found =
-                matches!(expr, Expr::Call { function, .. } if function.volatility() == Volatility::Volatile);
-            expr.for_each_child(&mut |child| found |= is_volatile(child));
-            found
-        }
-        let mut calls = false;
-        self.for_each_node(&mut |plan| plan.for_each_expr(&mut |expr| calls |= is_volatile(expr)));
-        calls
     }
 
     /// Whether it touches a handful of rows and calls nothing that waits, apart from its triggers.

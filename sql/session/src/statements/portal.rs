@@ -311,7 +311,14 @@ impl Session {
                 let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
                 bytes <= MAX_QUICK_BYTES && self.has_point_plan(portal)
             }
-            (State::New, Statement::Transaction(TransactionControl::Commit { .. })) => !self.context.is_heavy(),
+            (
+                State::New,
+                Statement::Transaction(
+                    TransactionControl::Commit { .. }
+                    | TransactionControl::Rollback { .. }
+                    | TransactionControl::RollbackTo(_),
+                ),
+            ) => !self.context.is_heavy(),
             (State::New, ast) => matches!(ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Show(_)),
         }
     }
@@ -325,7 +332,7 @@ impl Session {
         plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
     }
 
-    /// Whether ending the statement group takes microseconds.
+    /// Whether the commit or the rollback of the transaction takes microseconds.
     pub fn commit_is_quick(&self) -> bool {
         !self.context.is_heavy()
     }
