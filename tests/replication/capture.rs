@@ -188,7 +188,9 @@ fn a_unique_key_is_given_up_before_it_is_taken() {
             "Update t (3,3); Update t (2,2); Insert t (9,1)",
         ),
         ("CREATE TRIGGER k BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION keep()", ""),
-        ("UPDATE t SET id = id + 1 WHERE id < 9", "Delete t (2,); Update t (3,) (4,3); Insert t (3,2)"),
+        // Beside a trigger, a blocked update is held until the others are written. Only a swap still has to be split.
+        ("UPDATE t SET id = id + 1 WHERE id < 9", "Update t (3,) (4,3); Update t (2,) (3,2)"),
+        ("UPDATE t SET id = 7 - id WHERE id < 9", "Delete t (3,); Update t (4,) (3,3); Insert t (4,2)"),
         ("ALTER PUBLICATION p SET (publish = 'insert'); ALTER PUBLICATION other SET (publish = 'update')", ""),
         ("UPDATE t SET id = id + 1 WHERE id < 9", ""),
     ]);
