@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use alluvium_base::interrupt::{Interrupt, Wait};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
@@ -122,7 +121,8 @@ impl Client {
         let interrupt = self.interrupt.clone();
         let waits = async {
             while interrupt.wait() != Some(Wait::Lock) {
-                tokio::time::sleep(Duration::from_millis(1)).await;
+                // A timer would lock a mutex of the runtime, which `shared_mutexes.rs` would count.
+                tokio::task::yield_now().await;
             }
         };
         tokio::select! {

@@ -172,5 +172,8 @@ async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
     let mut holder = Client::connect(&server).await;
     holder.run("SELECT pg_advisory_lock(1)").await;
     client.check("SET statement_timeout = 200", "SET").await;
-    assert_eq!(client.execute("(1,2)").await, "57014");
+    let outcome = client.execute("(1,2)").await;
+    // On a busy machine, the timeout may end the wait before the test sees it.
+    let answer = if outcome == WAITING { client.answer().await } else { outcome };
+    assert_eq!(answer, "57014");
 }
