@@ -59,7 +59,7 @@ impl AsFd for Socket {
 }
 
 impl Socket {
-    /// Takes the socket from the runtime. Until the result is dropped, a read or write that returns `Pending` wakes nobody, and the
+    /// Deregisters the socket from the runtime. Until the result is dropped, a read or write that returns `Pending` registers no waker, and the
     /// caller must [wait](Socket::wait) for it. After either change, the caller must poll the connection again.
     pub(super) fn detach(&self) -> Detached<'_> {
         *self.waiter.lock() = Waiter::Thread { may_have_input: true, awaited: 0 };
@@ -202,7 +202,7 @@ impl ClientStream {
         Ok(Self(Arc::new(Socket { waiter: Mutex::new(Waiter::Runtime(None)), stream: stream.into_std()? })))
     }
 
-    /// The socket, for those who watch it or wait for it.
+    /// The socket, which the detection of disconnects and the placement share with this stream.
     pub(super) fn socket(&self) -> &Arc<Socket> {
         &self.0
     }

@@ -44,7 +44,7 @@ pub struct Login {
     pub is_superuser: bool,
 }
 
-/// What a session tells the [observer](Interrupt::set_observer) of its interrupt, which is its connection.
+/// An event that a session reports to its connection, through the [observer](Interrupt::set_observer) of its interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announcement {
     /// The client is to get the finished answers and the notices now, without waiting for the running statement.

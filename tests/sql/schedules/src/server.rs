@@ -124,7 +124,7 @@ struct Session {
 pub(crate) struct Server {
     address: SocketAddr,
     database: String,
-    /// The connection that creates the tables and asks who waits.
+    /// The connection that creates the tables and queries the waiting sessions.
     monitor: Client,
     sessions: Vec<Session>,
     /// The statements that have created the present tables.
