@@ -469,6 +469,10 @@ impl LockTable {
             self.change(&mut shard, name, |_| ());
             waiter
         };
+        // Without a conflicting holder the request is granted as it enters the queue. The session then shows no wait.
+        if *waiter.granted.lock() {
+            return Ok(());
+        }
         blocking(|| self.wait(name, &waiter, interrupt))
     }
 

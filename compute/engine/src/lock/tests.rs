@@ -56,6 +56,16 @@ fn begin_waiting(
 }
 
 #[test]
+fn a_wait_for_no_holder_is_not_announced() {
+    let table = LockTable::new();
+    let interrupt = Interrupt::default();
+    interrupt.set_observer(Box::new(|announcement| panic!("the session has announced {announcement:?}")));
+    let name = LockName::table(1);
+    take(&table, 1, name, LockModes::of(TableLockMode::AccessShare), WaitPolicy::Block).unwrap();
+    table.wait_for_holders(OwnerId(2), name, LockModes::of(TableLockMode::Share), &interrupt).unwrap();
+}
+
+#[test]
 fn the_conflict_matrix_is_postgres_and_symmetric() {
     // Rows and columns from AccessShare to AccessExclusive, as in Postgres' documentation.
     let matrix = ["       X", "      XX", "    XXXX", "   XXXXX", "  XX XXX", "  XXXXXX", " XXXXXXX", "XXXXXXXX"];

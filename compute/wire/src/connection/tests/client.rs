@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_base::interrupt::{Interrupt, Wait};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
@@ -13,9 +14,6 @@ use tokio::io::{AsyncWriteExt, DuplexStream};
 
 use super::{next_message, query};
 use crate::connection::{Connection, End};
-
-/// The outcome of a statement that waits for a lock.
-pub const WAITING: &str = "waiting";
 
 /// A server with a table `t (id, n)` of the rows (1, 0) and (2, 0), and a client of it.
 pub async fn start() -> (Arc<Server>, Client, tempfile::TempDir) {
@@ -65,7 +63,7 @@ impl Client {
         client
     }
 
-    /// Sends a Query message, and returns the [`Client::outcome`].
+    /// Sends a Query message, and returns the [`Client::answer`].
     pub async fn run(&mut self, text: &str) -> String {
         self.send(&query(text)).await
     }
@@ -74,17 +72,27 @@ impl Client {
         assert_eq!(self.run(text).await, expected, "{text}");
     }
 
+    /// Sends a Query message, and checks that its statement waits for a lock. The caller reads the answer later.
+    pub async fn check_waits(&mut self, text: &str) {
+        self.send_only(text).await;
+        self.await_lock_wait(text).await;
+    }
+
     /// Prepares the statement that [`Client::execute`] runs.
     pub async fn prepare(&mut self, text: &str) {
         let parse = message(b'P', &[b"s\0", text.as_bytes(), b"\0\0\0"]);
         assert_eq!(self.send(&[parse, message(b'S', &[])].concat()).await, "", "{text}");
     }
 
-    /// Sends Bind with one parameter, Describe, Execute and Sync, and returns the [`Client::outcome`].
+    /// Sends Bind with one parameter, Describe, Execute and Sync, and returns the [`Client::answer`].
     pub async fn execute(&mut self, value: &str) -> String {
-        let bind = message(b'B', &[b"\0s\0\0\0\0\x01", &(value.len() as u32).to_be_bytes(), value.as_bytes(), b"\0\0"]);
-        let messages = [bind, message(b'D', &[b"P\0"]), message(b'E', &[&[0; 5]]), message(b'S', &[])];
-        self.send(&messages.concat()).await
+        self.send(&execution(value)).await
+    }
+
+    /// Like [`Client::check_waits`], for the statement that [`Client::execute`] runs.
+    pub async fn check_execution_waits(&mut self, value: &str) {
+        self.pipe.write_all(&execution(value)).await.expect("it is sent");
+        self.await_lock_wait("the prepared statement").await;
     }
 
     /// Sends CopyData and CopyDone, and returns the [`Client::answer`].
@@ -113,22 +121,21 @@ impl Client {
 
     async fn send(&mut self, bytes: &[u8]) -> String {
         self.pipe.write_all(bytes).await.expect("it is sent");
-        self.outcome().await
+        self.answer().await
     }
 
-    /// The [`Client::answer`], or [`WAITING`].
-    pub async fn outcome(&mut self) -> String {
+    /// Resolves when the session waits for a lock, and panics if `statement` is answered first.
+    async fn await_lock_wait(&mut self, statement: &str) {
         let interrupt = self.interrupt.clone();
         let waits = async {
             while interrupt.wait() != Some(Wait::Lock) {
-                // A timer would lock a mutex of the runtime, which `shared_mutexes.rs` would count.
-                tokio::task::yield_now().await;
+                tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
         tokio::select! {
             biased;
-            answer = self.answer() => answer,
-            () = waits => WAITING.to_owned(),
+            answer = self.answer() => panic!("{statement} has not waited, and has answered: {answer}"),
+            () = waits => {}
         }
     }
 
@@ -140,6 +147,12 @@ impl Client {
             answer = read_answer(&mut self.pipe) => answer,
         }
     }
+}
+
+/// The messages that run the prepared statement with one parameter.
+fn execution(value: &str) -> Vec<u8> {
+    let bind = message(b'B', &[b"\0s\0\0\0\0\x01", &(value.len() as u32).to_be_bytes(), value.as_bytes(), b"\0\0"]);
+    [bind, message(b'D', &[b"P\0"]), message(b'E', &[&[0; 5]]), message(b'S', &[])].concat()
 }
 
 pub fn message(kind: u8, parts: &[&[u8]]) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use alluvium_base::store::InterruptReason;
 
-use super::client::{Client, WAITING, start};
+use super::client::{Client, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn waiters_for_a_row_are_served_in_order() {
@@ -11,9 +11,9 @@ async fn waiters_for_a_row_are_served_in_order() {
     let mut waiters = Vec::new();
     for _ in 0..50 {
         let (mut simple, mut extended) = (Client::connect(&server).await, Client::connect(&server).await);
-        simple.check("UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n", WAITING).await;
+        simple.check_waits("UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n").await;
         extended.prepare("UPDATE t SET n = n + 1 WHERE id = $1 RETURNING n").await;
-        assert_eq!(extended.execute("1").await, WAITING);
+        extended.check_execution_waits("1").await;
         waiters.extend([simple, extended]);
     }
     holder.check("COMMIT", "COMMIT").await;
@@ -45,7 +45,7 @@ async fn a_statement_that_has_waited_keeps_its_snapshot_and_repeats_nothing() {
         holder.check("DELETE FROM t; INSERT INTO t VALUES (1, 0), (2, 0)", "INSERT 0 2").await;
         holder.run(&format!("BEGIN; {held}")).await;
         waiter.check("BEGIN", "BEGIN").await;
-        waiter.check(statement, WAITING).await;
+        waiter.check_waits(statement).await;
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected, "{statement}");
         waiter.check("ROLLBACK", "ROLLBACK").await;
@@ -62,20 +62,18 @@ async fn cancels_timeouts_and_deadlocks_end_a_wait() {
     for (timeout, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
         let mut waiter = Client::connect(&server).await;
         waiter.check(&format!("SET {timeout} = '1s'"), "SET").await;
-        waiter.check(first, WAITING).await;
-        assert_eq!(waiter.answer().await, expected);
+        waiter.check(first, expected).await;
     }
     let mut waiter = Client::connect(&server).await;
-    waiter.check(first, WAITING).await;
+    waiter.check_waits(first).await;
     waiter.interrupt.raise(InterruptReason::UserCancel);
     assert_eq!(waiter.answer().await, "57014");
     assert!(server.store.locks(None).iter().all(|lock| lock.granted));
 
     waiter.check(&format!("BEGIN; SET deadlock_timeout = '500ms'; {second}"), "UPDATE 1").await;
     holder.check("SET deadlock_timeout = '1h'", "SET").await;
-    holder.check(second, WAITING).await;
-    waiter.send_only(first).await;
-    assert_eq!(waiter.answer().await, "40P01");
+    holder.check_waits(second).await;
+    waiter.check(first, "40P01").await;
     assert_eq!(holder.answer().await, "UPDATE 1");
 }
 
@@ -90,7 +88,7 @@ async fn a_statement_that_has_waited_holds_only_the_rows_that_it_returns() {
         .await;
     holder.check("BEGIN; SELECT id FROM t WHERE id = 4 FOR UPDATE", "4 SELECT 1").await;
     let take = "BEGIN; SELECT id FROM t WHERE id >= (SELECT last_value FROM due) ORDER BY id LIMIT 2 FOR UPDATE";
-    waiter.check(take, WAITING).await;
+    waiter.check_waits(take).await;
     holder.check("SELECT setval('due', 1); COMMIT", "1 COMMIT").await;
     assert_eq!(waiter.answer().await, "3 4 SELECT 2");
     observer.check("SELECT id FROM t ORDER BY id FOR UPDATE SKIP LOCKED", "1 2 SELECT 2").await;
@@ -110,7 +108,7 @@ async fn routines_and_nested_statements_wait_like_any_other() {
         ("DO 'BEGIN TRUNCATE t; END'", "DO"),
     ] {
         holder.check("BEGIN; SELECT pg_advisory_xact_lock(9); LOCK t", "LOCK TABLE").await;
-        waiter.check(statement, WAITING).await;
+        waiter.check_waits(statement).await;
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected, "{statement}");
     }
@@ -127,7 +125,7 @@ async fn execute_keeps_its_arguments_and_its_snapshot() {
         ("LOCK t; DELETE FROM t WHERE id < 3", "2 UPDATE 1"),
     ] {
         holder.run(&format!("BEGIN; {held}")).await;
-        waiter.check("EXECUTE p (nextval('s'))", WAITING).await;
+        waiter.check_waits("EXECUTE p (nextval('s'))").await;
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected);
     }
@@ -139,7 +137,7 @@ async fn ddl_and_copy_see_the_commit_that_they_have_waited_for() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("BEGIN; LOCK t", "LOCK TABLE").await;
-    waiter.check("COPY t FROM STDIN", WAITING).await;
+    waiter.check_waits("COPY t FROM STDIN").await;
     holder.check("COMMIT", "COMMIT").await;
     assert_eq!(waiter.copy("3\t0\n").await, "COPY 1");
     for (held, statement, expected) in [
@@ -151,7 +149,7 @@ async fn ddl_and_copy_see_the_commit_that_they_have_waited_for() {
         ("SELECT n FROM u", "DROP TABLE IF EXISTS t, u", "DROP TABLE"),
     ] {
         holder.run(&format!("BEGIN; {held}")).await;
-        waiter.check(statement, WAITING).await;
+        waiter.check_waits(statement).await;
         holder.check("COMMIT", "COMMIT").await;
         assert_eq!(waiter.answer().await, expected, "{statement}");
         assert!(server.store.locks(None).is_empty(), "{statement}");
@@ -172,8 +170,5 @@ async fn the_constraint_of_a_parameter_may_call_a_routine_that_locks() {
     let mut holder = Client::connect(&server).await;
     holder.run("SELECT pg_advisory_lock(1)").await;
     client.check("SET statement_timeout = 200", "SET").await;
-    let outcome = client.execute("(1,2)").await;
-    // On a busy machine, the timeout may end the wait before the test sees it.
-    let answer = if outcome == WAITING { client.answer().await } else { outcome };
-    assert_eq!(answer, "57014");
+    assert_eq!(client.execute("(1,2)").await, "57014");
 }

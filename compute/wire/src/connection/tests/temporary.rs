@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use alluvium_compute::testing::MemoryLog;
 
-use super::client::{Client, WAITING, start, start_on};
+use super::client::{Client, start, start_on};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_attempt_fills_a_temporary_table_once() {
+async fn a_statement_that_has_waited_fills_a_temporary_table_once() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("BEGIN; UPDATE t SET n = 10 WHERE id = 2", "UPDATE 1").await;
     waiter.check("BEGIN; CREATE TEMP TABLE own (id serial, n bigint UNIQUE); SAVEPOINT s", "SAVEPOINT").await;
-    waiter.check("INSERT INTO own (n) SELECT n FROM t ORDER BY id FOR UPDATE", WAITING).await;
+    waiter.check_waits("INSERT INTO own (n) SELECT n FROM t ORDER BY id FOR UPDATE").await;
     holder.check("COMMIT", "COMMIT").await;
     assert_eq!(waiter.answer().await, "INSERT 0 2");
     waiter.check("COMMIT; SELECT id + n FROM own ORDER BY id", "1 12 SELECT 2").await;

@@ -1,16 +1,16 @@
 //! The usage counters that need a real compute: pages, statements that run twice, and deadlocks.
 
-use super::client::{Client, WAITING, start};
+use super::client::{Client, start};
 
 const COUNTED: &str =
     "SELECT concat_ws(' ', seq_scan, idx_scan, idx_tup_fetch, n_tup_ins, n_tup_upd) FROM pg_stat_user_tables";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_statement_that_runs_again_counts_once() {
+async fn a_statement_that_waits_or_runs_long_counts_once() {
     let (server, mut holder, _temporary) = start().await;
     let mut waiter = Client::connect(&server).await;
     holder.check("BEGIN; UPDATE t SET n = 1 WHERE id = 2", "UPDATE 1").await;
-    waiter.check("UPDATE t SET n = 2", WAITING).await;
+    waiter.check_waits("UPDATE t SET n = 2").await;
     holder.check("COMMIT", "COMMIT").await;
     assert_eq!(waiter.answer().await, "UPDATE 2");
     holder.check(COUNTED, "1 1 1 2 3 SELECT 1").await;
@@ -47,9 +47,8 @@ async fn a_deadlock_counts_once() {
     let mut two = Client::connect(&server).await;
     one.check("SET deadlock_timeout = '1h'; BEGIN; UPDATE t SET n = 1 WHERE id = 1", "UPDATE 1").await;
     two.check("BEGIN; UPDATE t SET n = 1 WHERE id = 2", "UPDATE 1").await;
-    one.check("UPDATE t SET n = 1 WHERE id = 2", WAITING).await;
-    let outcome = two.run("UPDATE t SET n = 1 WHERE id = 1").await;
-    assert_eq!(if outcome == WAITING { two.answer().await } else { outcome }, "40P01");
+    one.check_waits("UPDATE t SET n = 1 WHERE id = 2").await;
+    two.check("UPDATE t SET n = 1 WHERE id = 1", "40P01").await;
     assert_eq!(one.answer().await, "UPDATE 1");
     one.check("SELECT sum(deadlocks) FROM pg_stat_database", "1 SELECT 1").await;
 }
