@@ -1,6 +1,8 @@
 //! Thread priority. Bulk work lowers its own, so that transactions run first.
 
 /// Gives this thread a low priority: it runs while threads of transactions wait, and gives way when one of them wakes up.
+///
+/// The priority cannot be raised again, and every thread that this one starts inherits it.
 #[cfg(target_os = "linux")]
 pub fn lower_priority() {
     const NICE: i32 = 10;
@@ -19,6 +21,19 @@ pub fn lower_priority() {
     };
     // SAFETY: changes the calling thread's scheduling, which Linux has for each thread, and reads `attributes`, which are `size` bytes.
     unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &attributes, 0) };
+}
+
+/// Whether this thread has the priority that [`lower_priority`] gives.
+#[cfg(target_os = "linux")]
+pub fn has_low_priority() -> bool {
+    // SAFETY: the call only reads the scheduling policy of the calling thread.
+    unsafe { libc::sched_getscheduler(0) == libc::SCHED_BATCH }
+}
+
+/// Always false, because [`lower_priority`] does nothing on other systems.
+#[cfg(not(target_os = "linux"))]
+pub fn has_low_priority() -> bool {
+    false
 }
 
 /// Does nothing: on other systems a nice value applies to the whole process.

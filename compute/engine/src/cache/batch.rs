@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::fetch::Route;
+use super::lower::Route;
 use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
 use crate::cache::reclamation;
 

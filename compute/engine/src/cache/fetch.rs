@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
+use super::lower::Route;
 use super::pool::Frame;
 use super::{CacheError, PageCache, PinnedPage, statistics};
 use crate::blocking::{INTERRUPT_POLL, block_on, blocking};
@@ -30,14 +31,6 @@ const ROOM_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A page or the reason for its absence, and the tier that gave it.
 pub(super) type Answer = (Result<PageImage, PageError>, Tier);
-
-/// The tiers that a request goes to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Route {
-    /// Cache nodes, then page servers.
-    AnyTier,
-    PageServers,
-}
 
 /// Fetches under way.
 #[derive(Default)]
@@ -183,13 +176,7 @@ impl PageCache {
     /// Asks once. Returns one answer for each page.
     pub(super) async fn ask(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
         let requests: SmallVec<[GetPage; 1]> = pages.iter().map(|page| self.request_for(*page, at, priority)).collect();
-        let mut answers = match route {
-            Route::AnyTier => self.lower.get_pages(&requests).await,
-            Route::PageServers => {
-                let answers = self.client.get_pages(self.branch, &requests).await;
-                answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect()
-            }
-        };
+        let mut answers = self.lower.get_pages(&requests, route).await;
         let missing = || (Err(PageError::Unavailable { reason: "empty response".into() }), Tier::PageServer);
         answers.resize_with(pages.len(), missing);
         answers
@@ -235,11 +222,11 @@ impl PageCache {
         let requests: Vec<GetPage> =
             pages.iter().map(|page| GetPage { page: *page, at, not_modified_since: at, priority }).collect();
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
-        let answers = match block_on(&self.runtime, self.client.get_pages(self.branch, &requests)) {
+        let answers = match block_on(&self.runtime, self.lower.get_pages(&requests, Route::PageServers)) {
             Ok(answers) => answers,
             Err(error) => return pages.iter().map(|_| Err(CacheError::Interrupted(error.clone()))).collect(),
         };
-        let mut answers = answers.into_iter();
+        let mut answers = answers.into_iter().map(|(answer, _)| answer);
         let answer = |page: &PageNo| {
             let image = match answers.next() {
                 // Alone, and with patience.

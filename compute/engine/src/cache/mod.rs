@@ -77,8 +77,7 @@ pub(crate) struct PageCache {
     branch: BranchId,
     /// End of the log when this compute opened: pages it has not changed have no record above.
     opened_at: Lsn,
-    client: Arc<dyn PageClient>,
-    pub(crate) lower: LowerTiers,
+    pub(crate) lower: Arc<LowerTiers>,
     runtime: Handle,
     flights: Flights,
     working_set: WorkingSet,
@@ -152,7 +151,7 @@ impl PageCache {
             let created = DiskCache::create(&disk, (pool.limit() as usize / 8).clamp(128, 4096));
             created.inspect_err(|error| tracing::warn!(%error, "this compute node runs without a disk cache")).ok()
         });
-        let lower = LowerTiers::new(config.branch, positions.clone(), config.client.clone(), disk);
+        let lower = Arc::new(LowerTiers::new(config.branch, positions.clone(), config.client, disk));
         Self {
             pool: Arc::new(pool),
             directory: Directory::new(),
@@ -161,7 +160,6 @@ impl PageCache {
             branch: config.branch,
             opened_at: grant.end_lsn,
             lower,
-            client: config.client,
             runtime: config.runtime,
             flights: Flights::default(),
             working_set: WorkingSet::new(),

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::priority::{has_low_priority, lower_priority};
 use alluvium_logstore::client::EpochGrant;
-use alluvium_pageserver::client::Priority;
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
 
 use super::eviction::Collector;
+use super::lower::Route;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
 use crate::cache::reclamation;
@@ -20,12 +22,16 @@ pub(super) const PAGE: PageNo = PageNo(5);
 
 /// A cache opened at LSN 100, nothing fetched from anywhere.
 pub(super) fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
+    cache_over(Arc::new(ReplayPages::new(Arc::new(MemoryLog::default()))), runtime, pages)
+}
+
+fn cache_over(client: Arc<dyn PageClient>, runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     let positions = Arc::new(Positions::new(Lsn(100)));
     let config = CacheConfig {
         branch: BranchId(1),
         memory_bytes: pages * alluvium_storage::page::PAGE_SIZE_BYTES,
         tiers: crate::TierConfig::default(),
-        client: Arc::new(ReplayPages::new(Arc::new(MemoryLog::default()))),
+        client,
         runtime: runtime.handle().clone(),
     };
     let grant = EpochGrant { epoch: Epoch(1), end_lsn: Lsn(100) };
@@ -243,4 +249,33 @@ fn a_miss_of_an_undurable_snapshot_is_fetched_at_the_durable_lsn() {
     assert_eq!([50, 150].map(asked_at), [50, 100]);
     cache.outdate(PAGE, Lsn(140));
     assert_eq!([130, 150].map(asked_at), [100, 150], "a freed page has no version in memory");
+}
+
+/// A page server whose refusals tell the priority of the thread that has asked.
+struct TellsPriority;
+
+#[async_trait::async_trait]
+impl PageClient for TellsPriority {
+    async fn get_pages(&self, _: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
+        let reason = if has_low_priority() { "low" } else { "normal" };
+        requests.iter().map(|_| Err(PageError::Unavailable { reason: reason.to_owned() })).collect()
+    }
+
+    async fn status(&self, _: BranchId) -> Result<PageServerStatus, PageError> {
+        unreachable!("a page cache does not ask for the status")
+    }
+}
+
+#[test]
+fn a_thread_of_low_priority_leaves_its_requests_to_the_runtime() {
+    let runtime = runtime();
+    let cache = cache_over(Arc::new(TellsPriority), &runtime, 64);
+    for route in [Route::AnyTier, Route::PageServers] {
+        let ask = || {
+            lower_priority();
+            runtime.block_on(cache.ask(&[PAGE], Lsn(100), Priority::Foreground, route))
+        };
+        let answers = std::thread::scope(|scope| scope.spawn(ask).join().unwrap());
+        assert!(matches!(&answers[..], [(Err(PageError::Unavailable { reason }), _)] if reason == "normal"));
+    }
 }

@@ -8,7 +8,7 @@ use alluvium_storage::btree::{MAX_LEAVES_AHEAD, PageReader};
 use alluvium_storage::page::Page;
 use alluvium_storage::{Lsn, PageNo};
 
-use super::fetch::Route;
+use super::lower::Route;
 use super::{CacheError, PageCache, reclamation};
 
 /// Reads pages as of a durable LSN. It copies those that are in memory, and fetches the others without installing them.

@@ -10,6 +10,7 @@ use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use super::lower::Route;
 use super::pool::Frame;
 use super::{MAX_PAGES, PageCache};
 use crate::cache::reclamation;
@@ -91,7 +92,7 @@ impl PageCache {
                 tokio::task::yield_now().await;
                 return true;
             }
-            let answers = self.lower.get_pages(&requests).await;
+            let answers = self.lower.get_pages(&requests, Route::AnyTier).await;
             self.wait_for_disk_queue(requests.len()).await;
             for (request, (answer, _)) in requests.iter().zip(answers) {
                 match answer {

@@ -80,18 +80,18 @@ async fn a_connection_becomes_a_task_again_after_point_work_or_a_pause() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_bulk_work_has_a_low_priority() {
-    // SAFETY: the call only reads the scheduling policy of the calling thread.
-    let is_low = || unsafe { libc::sched_getscheduler(0) } == libc::SCHED_BATCH;
-    drive(async move |placement| {
+    use alluvium_base::priority::has_low_priority;
+
+    drive(async |placement| {
         for next in [SchedulingClass::Point, SchedulingClass::Normal] {
             placement.move_for(SchedulingClass::Bulk).await.expect("a thread starts");
             let thread = std::thread::current().id();
-            assert!(is_low());
+            assert!(has_low_priority());
             block_on_another_task();
             placement.move_for(SchedulingClass::Bulk).await.expect("it has its thread");
             assert_eq!(std::thread::current().id(), thread, "the next rows need no change of threads");
             placement.move_for(next).await.expect("it needs no new thread");
-            assert!(!is_low(), "{next:?}");
+            assert!(!has_low_priority(), "{next:?}");
         }
     })
     .await;
@@ -183,4 +183,21 @@ async fn a_closed_socket_is_noticed_behind_unread_input() {
         }
     };
     tokio::time::timeout(PATIENCE, is_noticed).await.expect("the end of the stream arrives");
+}
+
+/// The pool of this runtime has one thread, which the test keeps busy. So no thread can take over the worker.
+#[test]
+fn a_statement_continues_when_no_thread_takes_over_its_worker() {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .max_blocking_threads(1)
+        .build()
+        .expect("a runtime");
+    let (release, is_released) = sync_channel(1);
+    let occupant = runtime.spawn_blocking(move || is_released.recv_timeout(PATIENCE));
+    runtime.block_on(drive(async move |placement| {
+        placement.give_worker_away();
+        release.send(()).expect("the pool's thread is still occupied");
+    }));
+    runtime.block_on(occupant).expect("it does not panic").expect("the offer has ended before the test's patience");
 }
