@@ -412,7 +412,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 backend::close_complete(&mut self.output);
             }
             Frontend::Close { target: Target::Portal, name } => {
-                self.session.close_portal(name);
+                // A portal that has begun may hold much memory and temporary files, which take long to free.
+                let class = SchedulingClass::of(!self.session.portal_has_begun(name));
+                let session = &mut self.session;
+                let close = || {
+                    session.close_portal(name);
+                    Ok(())
+                };
+                self.hooks.run(class, close).await?;
                 backend::close_complete(&mut self.output);
             }
             Frontend::Execute { portal, max_rows } => self.execute(portal, max_rows).await?,

@@ -283,6 +283,16 @@ impl Session {
         self.context.cursors.retain(|cursor| cursor.name != name);
     }
 
+    /// Whether a portal or cursor has an execution that has begun and not ended.
+    pub fn portal_has_begun(&self, name: &str) -> bool {
+        match self.portals.get(name) {
+            Some(portal) => {
+                matches!(portal.state, State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_))
+            }
+            None => self.context.cursors.get(name).is_some(),
+        }
+    }
+
     /// The portal's statement, for the log and the activity table.
     pub fn portal_text(&self, name: &str) -> &str {
         self.portals.get(name).map_or("", |portal| portal.prepared.text())
