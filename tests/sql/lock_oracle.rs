@@ -29,6 +29,9 @@ async fn generated_schedules_behave_as_in_postgres() {
     let report = search.run(seeds.iter()).await.unwrap_or_else(|error| panic!("{error}"));
     println!("{report}");
     assert_eq!(report.differences(), 0, "the output has the shrunk schedules");
+    // About one schedule in a hundred meets a known difference. Many more would mean that an entry of the list hides a new fault.
+    let known = report.known_differences();
+    assert!(known <= report.schedules.max(GATE_SEEDS) / 25, "{known} schedules ended in a known difference");
     if seeds.is_gate {
         // Schedules whose sessions never meet, or which end early, would pass on any server.
         assert!(report.waits >= 100, "only {} statements waited", report.waits);

@@ -43,6 +43,16 @@ struct Session {
 
 /// The rows or the count of the last statement, or the SQLSTATE of the error. COPY FROM STDIN is sent no rows.
 async fn outcome(client: &Client, statement: &str) -> Result<String, String> {
+    let answered = answer(client, statement).await;
+    if answered.is_err() {
+        // PostgreSQL sends an error before it releases the transaction's locks. Its next answer comes after that.
+        // The request fails only if the error has ended the session.
+        let _ = client.batch_execute("").await;
+    }
+    answered
+}
+
+async fn answer(client: &Client, statement: &str) -> Result<String, String> {
     let state = |error: tokio_postgres::Error| error.code().map_or("closed", |code| code.code()).to_owned();
     if statement.ends_with("FROM STDIN") {
         let sink = client.copy_in::<_, &[u8]>(statement).await.map_err(state)?;

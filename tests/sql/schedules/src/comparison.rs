@@ -110,7 +110,11 @@ impl Servers {
                 return Ok(Run { ending: Ending::Deadlock, ..run });
             }
             // A deadlock that the step's own statement has entered is no race, although its victim wakes the others.
-            if victim(&expected) != Some(step.session) && is_race(&step, &waits_before, self.reference.waits()) {
+            // A race decides only among the waiters, so the step itself must still have the same outcome.
+            if victim(&expected) != Some(step.session)
+                && expected[&step.session].text() == found[&step.session].text()
+                && is_race(&step, &waits_before, self.reference.waits())
+            {
                 return Ok(Run { ending: Ending::Race, ..run });
             }
             // A step's own outcome comes first, because it can be the cause of the others.
@@ -123,7 +127,7 @@ impl Servers {
                     expected: expected[&session].clone(),
                     found: found[&session].clone(),
                     awaited_lock_type: self.reference.awaited_lock_type(session).await?,
-                    has_row_queue: self.reference.has_row_queue().await?,
+                    queued_rows: self.reference.queued_rows().await?,
                     deadlocks_later: false,
                     history: progress.history,
                 };

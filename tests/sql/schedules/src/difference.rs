@@ -43,8 +43,8 @@ pub(crate) struct Difference {
     pub(crate) found: Outcome,
     /// The `locktype` in `pg_locks` that the statement waits for on the reference. It is empty if it does not wait.
     pub(crate) awaited_lock_type: String,
-    /// Whether a session on the reference is first in the queue for a row.
-    pub(crate) has_row_queue: bool,
+    /// The number of rows for which a session on the reference is first in the queue.
+    pub(crate) queued_rows: usize,
     /// Whether the reference has a deadlock once its other sessions have rolled back, while this statement and that of the latest
     /// step are both still waiting.
     pub(crate) deadlocks_later: bool,
@@ -75,6 +75,12 @@ impl Difference {
         let (Outcome::Answer(expected), Outcome::Answer(found)) = (&self.expected, &self.found) else { return false };
         let is_returned = |row| row == "#0" || found.split("; ").any(|other| other == row);
         self.kind() == Kind::LockedRows && expected.split("; ").all(is_returned)
+    }
+
+    /// The number of rows that the candidate has returned beyond those of the reference.
+    pub(crate) fn further_rows(&self) -> usize {
+        let rows = |outcome: &Outcome| outcome.text().split("; ").filter(|row| *row != "#0").count();
+        rows(&self.found).saturating_sub(rows(&self.expected))
     }
 
     /// A short description, which differences of one cause tend to share.

@@ -48,7 +48,7 @@ pub(crate) const KNOWN: &[Known] = &[
                  which the row's first waiter holds, although no holder of the row conflicts with that request.",
         matches: |difference| {
             difference.locks_fewer_rows()
-                && difference.has_row_queue
+                && difference.further_rows() <= difference.queued_rows
                 && difference.step.statement.ends_with("SHARE SKIP LOCKED")
         },
     },

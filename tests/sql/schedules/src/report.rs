@@ -44,6 +44,11 @@ impl Report {
         self.groups.values().map(|group| group.count).sum()
     }
 
+    /// The number of schedules that ended in a known difference.
+    pub fn known_differences(&self) -> u64 {
+        self.known.values().map(|(count, _)| count).sum()
+    }
+
     pub(crate) fn add(&mut self, seed: u64, run: Run) {
         self.schedules += 1;
         self.statements += run.statements;

@@ -330,14 +330,14 @@ impl Server {
         Ok(Some(waits))
     }
 
-    /// Whether a session is first in the queue for a row. PostgreSQL shows that as a granted tuple lock.
-    pub(crate) async fn has_row_queue(&self) -> Result<bool, ServerError> {
+    /// The number of rows for which a session is first in the queue. PostgreSQL shows each as a granted tuple lock.
+    pub(crate) async fn queued_rows(&self) -> Result<usize, ServerError> {
         let processes: Vec<&str> = self.sessions.iter().map(|session| session.process.as_str()).collect();
         let query = format!(
-            "SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'tuple' AND granted AND pid IN ({})",
+            "SELECT count(*) FROM pg_locks WHERE locktype = 'tuple' AND granted AND pid IN ({})",
             processes.join(", ")
         );
-        Ok(query_row(&self.monitor, &query).await? == ["t"])
+        Ok(query_row(&self.monitor, &query).await?.concat().parse().expect("a count is a number"))
     }
 
     /// The `locktype` in `pg_locks` of the lock that a session waits for. It is empty if the session does not wait.
