@@ -71,6 +71,13 @@ async fn errors_wait() {
             reader: "DO $$ BEGIN INSERT INTO seat VALUES (1); SET CONSTRAINTS ALL IMMEDIATE; END $$",
             answer: "ERROR 23505",
         },
+        Probe {
+            setup: "ALTER TABLE sale ALTER CONSTRAINT sale_stock_fkey DEFERRABLE INITIALLY DEFERRED",
+            before: "BEGIN; INSERT INTO sale VALUES (1, 1)",
+            writer: "DELETE FROM stock WHERE id = 1",
+            reader: "SET CONSTRAINTS ALL IMMEDIATE",
+            answer: "ERROR 23503",
+        },
     ])
     .await;
 }

@@ -6,7 +6,11 @@ use super::{ADD, Database, SELL, query};
 ///
 /// The reader's statements are one DO block. An answer between them would wait for the log, and hide a stale snapshot.
 async fn n_after(writer: &str, reader: &str, id: u32) -> String {
-    let database = Database::start("").await;
+    n_in(Database::start("").await, writer, reader, id).await
+}
+
+/// [`n_after`] in a database that the caller has set up.
+async fn n_in(database: Database, writer: &str, reader: &str, id: u32) -> String {
     let _writer = database.commit_undurably(writer).await;
     let mut client = database.connect().await;
     client.send(&query(&format!("DO $$ DECLARE old int; BEGIN {reader}; END $$"))).await;
@@ -23,6 +27,15 @@ const DEPOSIT: &str = "SELECT n INTO old FROM stock WHERE id = 1; UPDATE stock S
 async fn the_parent_that_a_foreign_key_has_found_can_be_updated() {
     let reader = "INSERT INTO sale VALUES (1, 7); UPDATE stock SET n = n + 1 WHERE id = 7";
     assert_eq!(n_after(ADD, reader, 7).await, "row 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_parent_that_a_deferred_foreign_key_has_found_can_be_updated() {
+    let setup = "ALTER TABLE sale ALTER CONSTRAINT sale_stock_fkey DEFERRABLE INITIALLY DEFERRED";
+    let database = Database::start(setup).await;
+    let reader =
+        "INSERT INTO sale VALUES (1, 7); SET CONSTRAINTS ALL IMMEDIATE; UPDATE stock SET n = n + 1 WHERE id = 7";
+    assert_eq!(n_in(database, ADD, reader, 7).await, "row 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
