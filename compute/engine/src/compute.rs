@@ -32,7 +32,7 @@ use crate::config::ComputeConfig;
 use crate::dependency::Handover;
 use crate::engine::Engine;
 use crate::feed::Feed;
-use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
+use crate::lock::{Acquired, KeyUpdates, LockModes, LockName, LockTable, OwnerId};
 use crate::log::contact::{Asking, Contact, Doubt};
 use crate::log::positions::Positions;
 use crate::log::shipper::{Destination, Group, Shipper, drive};
@@ -139,6 +139,7 @@ fn assemble_around(
         backpressure: Backpressure::default(),
         locks: Arc::new(LockTable::new()),
         moved_rows: MovedRows::default(),
+        key_updates: KeyUpdates::new(),
         write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),

@@ -14,7 +14,7 @@ use crate::blocking::block_on;
 use crate::cache::PageCache;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::lock::{CommitGate, LockTable, OwnerId, WriterGate};
+use crate::lock::{CommitGate, KeyUpdates, LockTable, OwnerId, WriterGate};
 use crate::log::contact::Contact;
 use crate::log::positions::Positions;
 use crate::log::shipper::Shipper;
@@ -44,6 +44,7 @@ pub(crate) struct Engine {
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: Arc<LockTable>,
     pub(crate) moved_rows: MovedRows,
+    pub(crate) key_updates: KeyUpdates,
     pub(crate) write_counts: WriteCounts,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) temporary: TemporaryStore,

@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, TableLockMode, WaitPolicy};
 use alluvium_storage::Lsn;
 
-use super::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
+use super::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, Recheck, SpilledLocks};
 use crate::dependency::{Handover, Observed};
 
 impl LockTable {
@@ -27,6 +27,19 @@ impl LockTable {
     ) -> Result<Observed<Acquired>> {
         let acquired = self.acquire(owner, name, modes, policy, interrupt)?;
         Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
+    }
+
+    /// [`LockTable::lock`] with [`WaitPolicy::Block`], for a wait that also ends with the error of `recheck`.
+    pub(crate) fn lock_rechecking(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        interrupt: &Interrupt,
+        recheck: Recheck<'_>,
+    ) -> Result<Observed<Acquired>> {
+        let acquired = self.acquire_rechecking(owner, name, modes, WaitPolicy::Block, interrupt, Some(recheck))?;
+        Ok(self.observe_grant(acquired, true, name, modes))
     }
 
     /// Takes one mode of a table's lock on the fast path. If the result is false, the caller must use [`LockTable::lock`].

@@ -11,6 +11,7 @@
 //! - **Sessions** own advisory locks beside their transactions; the two never wait for each other.
 //! - **Deadlocks** are looked for by the waiter, once, shortly after it began to wait. A cycle is confirmed with every
 //!   shard locked, so there are no false deadlocks. After that, waiting costs nothing.
+//! - **A waiter may give up** when the lock passes to another: a REPEATABLE READ writer has failed once the holder has committed.
 //! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
 //! - **A wait blocks its thread**, after the runtime has moved its other tasks to another one.
@@ -22,6 +23,7 @@ mod commit_lsns;
 mod deadlock;
 mod fast_path;
 mod handover;
+mod key_updates;
 mod modes;
 mod owner;
 mod run;
@@ -37,10 +39,11 @@ use std::hash::{BuildHasher, Hasher};
 use alluvium_base::store::{AdvisoryKey, LockTarget};
 use alluvium_storage::{PageNo, TreeId};
 pub(crate) use commit_gate::CommitGate;
+pub(crate) use key_updates::KeyUpdates;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;
-pub(crate) use table::{Acquired, LockTable};
+pub(crate) use table::{Acquired, LockTable, Recheck};
 pub(crate) use writer_gate::WriterGate;
 
 /// A request that gave its owner a lock, or a further mode of one.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -80,6 +80,8 @@ pub(super) struct Waiter {
     pub(super) kind: WaitKind,
     pub(super) granted: Mutex<bool>,
     wake: Condvar,
+    /// Whether its [`Recheck`] is due, if it has one.
+    recheck: Option<AtomicBool>,
 }
 
 /// The times at which a waiter has something to do.
@@ -107,6 +109,9 @@ impl Deadlines {
     }
 }
 
+/// A test that ends a wait with its error. The waiter makes it whenever the lock has passed to another waiter, and keeps its place meanwhile.
+pub(crate) type Recheck<'a> = &'a dyn Fn() -> Result<()>;
+
 /// The ways to wait for a lock.
 pub(super) enum WaitKind {
     /// In the queue, until the lock is granted.
@@ -119,12 +124,39 @@ pub(super) enum WaitKind {
 
 impl Waiter {
     fn new(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Arc<Self> {
-        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new() })
+        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new(), recheck: None })
+    }
+
+    /// A waiter in the queue. Its first recheck is due at once, because the lock may have changed hands just before the request.
+    fn queued(owner: OwnerId, modes: LockModes, has_recheck: bool) -> Arc<Self> {
+        let recheck = has_recheck.then(|| AtomicBool::new(true));
+        Arc::new(Self {
+            owner,
+            modes,
+            kind: WaitKind::Queued,
+            granted: Mutex::new(false),
+            wake: Condvar::new(),
+            recheck,
+        })
     }
 
     /// Whether a later request must wait behind it.
     pub(super) fn holds_up(&self, modes: LockModes) -> bool {
         self.modes.conflicts_with(modes) && !matches!(self.kind, WaitKind::ForHolders(_))
+    }
+
+    /// Tells the waiter that the lock has passed to another.
+    fn pass_over(&self) {
+        if let Some(is_due) = &self.recheck {
+            is_due.store(true, Ordering::Release);
+            // The mutex orders the notification after the waiter's look at the flag.
+            let _ordered = self.granted.lock();
+            self.wake.notify_one();
+        }
+    }
+
+    fn is_recheck_due(&self) -> bool {
+        self.recheck.as_ref().is_some_and(|is_due| is_due.load(Ordering::Acquire))
     }
 
     fn grant(&self) {
@@ -219,6 +251,7 @@ impl Lock {
         let Some(mut queue) = self.queue.take() else { return };
         // The modes that earlier requests still wait for, and those of the last one that was refused.
         let (mut awaited, mut refused) = (LockModes::NONE, LockModes::NONE);
+        let waiters_before = queue.len();
         queue.retain(|waiter| {
             let is_over = if let WaitKind::ForHolders(holders) = &waiter.kind {
                 let mut holders = holders.lock();
@@ -244,6 +277,9 @@ impl Lock {
             }
             !is_over
         });
+        if queue.len() < waiters_before {
+            queue.iter().for_each(|waiter| waiter.pass_over());
+        }
         if queue.is_empty() {
             self.holders.retain(|(holder, _)| !holder.is_stand_in());
         } else {
@@ -305,6 +341,11 @@ impl LockTable {
         self.deadlocks.load(Ordering::Relaxed)
     }
 
+    /// The modes that an owner has of a lock, unless they have moved to disk.
+    pub(crate) fn modes_of(&self, owner: OwnerId, name: LockName) -> LockModes {
+        self.shard(name).lock().get(&name).map_or(LockModes::NONE, |lock| lock.held_by(owner))
+    }
+
     pub(super) fn shard(&self, name: LockName) -> &Mutex<Shard> {
         &self.shards[self.shard_index(name)]
     }
@@ -317,6 +358,19 @@ impl LockTable {
         modes: LockModes,
         policy: WaitPolicy,
         interrupt: &Interrupt,
+    ) -> Result<Acquired> {
+        self.acquire_rechecking(owner, name, modes, policy, interrupt, None)
+    }
+
+    /// [`LockTable::acquire`] for a request that may become pointless while it waits.
+    pub(super) fn acquire_rechecking(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        policy: WaitPolicy,
+        interrupt: &Interrupt,
+        recheck: Option<Recheck<'_>>,
     ) -> Result<Acquired> {
         let waiter = {
             let mut shard = self.shard(name).lock();
@@ -337,7 +391,7 @@ impl LockTable {
             for (stand_in, held) in spilled {
                 lock.hold(stand_in, held);
             }
-            let waiter = Waiter::new(owner, modes, WaitKind::Queued);
+            let waiter = Waiter::queued(owner, modes, recheck.is_some());
             let queue = lock.queue.get_or_insert_with(Box::default);
             if lock.holders.iter().any(|(holder, _)| holder.is_same_session(owner)) {
                 queue.push_front(waiter.clone());
@@ -349,7 +403,17 @@ impl LockTable {
         };
         let (waiter, held_before) = waiter;
         self.waited.fetch_add(1, Ordering::Relaxed);
-        blocking(|| self.wait(name, &waiter, interrupt))?;
+        let mut deadlines = Deadlines::new(&waiter, interrupt);
+        while !blocking(|| self.wait(name, &waiter, interrupt, &mut deadlines))? {
+            let (is_due, recheck) = waiter.recheck.as_ref().zip(recheck).expect("only a recheck interrupts a wait");
+            // This reads the flag, so that a handover which sets it now is either seen by the recheck or leaves it set.
+            is_due.swap(false, Ordering::AcqRel);
+            if let Err(error) = recheck()
+                && self.leave_queue(name, &waiter)
+            {
+                return Err(error);
+            }
+        }
         Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
     }
 
@@ -473,10 +537,17 @@ impl LockTable {
         if *waiter.granted.lock() {
             return Ok(());
         }
-        blocking(|| self.wait(name, &waiter, interrupt))
+        blocking(|| self.wait(name, &waiter, interrupt, &mut Deadlines::new(&waiter, interrupt))).map(drop)
     }
 
-    fn wait(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
+    /// Waits until the lock is granted, or returns false when a [`Recheck`] is due.
+    fn wait(
+        &self,
+        name: LockName,
+        waiter: &Arc<Waiter>,
+        interrupt: &Interrupt,
+        deadlines: &mut Deadlines,
+    ) -> Result<bool> {
         let _wait = interrupt.waiting(alluvium_base::interrupt::Wait::Lock);
         let for_waker = waiter.clone();
         // The lock around `notify` orders it after the waiter's check of the flag.
@@ -484,20 +555,28 @@ impl LockTable {
             let _ordered = for_waker.granted.lock();
             for_waker.wake.notify_one();
         })));
-        let outcome = self.wait_with_waker(name, waiter, interrupt);
+        let outcome = self.wait_with_waker(name, waiter, interrupt, deadlines);
         interrupt.set_waker(None);
         outcome
     }
 
-    fn wait_with_waker(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
-        let mut deadlines = Deadlines::new(waiter, interrupt);
-        while !self.poll(name, waiter, interrupt, &mut deadlines)? {
+    fn wait_with_waker(
+        &self,
+        name: LockName,
+        waiter: &Arc<Waiter>,
+        interrupt: &Interrupt,
+        deadlines: &mut Deadlines,
+    ) -> Result<bool> {
+        while !self.poll(name, waiter, interrupt, deadlines)? {
             let mut granted = waiter.granted.lock();
+            if waiter.is_recheck_due() {
+                return Ok(*granted);
+            }
             if !*granted && interrupt.check().is_ok() {
                 threads::wait_for(&waiter.wake, &mut granted, deadlines.time_left());
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Whether a waiter has been granted its lock. After an error it has left the queue.

@@ -1,7 +1,7 @@
 //! [`Locks`]: the locks that a transaction has taken, in order, so that a savepoint can give back what came after it.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{SavepointId, TableLockMode};
+use alluvium_base::store::{RowLockMode, SavepointId, TableLockMode};
 use smallvec::SmallVec;
 
 use super::overlay::reservations::Reservations;
@@ -14,6 +14,8 @@ use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, Spil
 pub(super) const ROW_LOCKS: usize = 1 << 16;
 /// Locks of one transaction that cannot move: advisory locks, and row locks on a compute without a spill directory.
 const MAX_LOCKS: usize = 1 << 23;
+/// The strongest lock of a row.
+const EXCLUSIVE_ROW: LockModes = LockModes::of_row(RowLockMode::Exclusive);
 
 /// Tables, each with the modes in which it is locked.
 type TableLocks = SmallVec<[(u64, LockModes); 8]>;
@@ -25,6 +27,10 @@ pub(super) struct Locks {
     spilled: Option<Box<SpilledLocks>>,
     /// The row locks after those.
     rows: Vec<Grant>,
+    /// Whether a row has ever been locked in the strongest mode.
+    has_exclusive_row: bool,
+    /// The rows that were updated under that mode, at most [`ROW_LOCKS`] of them. See [`crate::lock::KeyUpdates`].
+    key_updates: Vec<LockName>,
     advisory: Vec<Grant>,
     reservations: Option<Box<Reservations>>,
     tables: TableLocks,
@@ -36,6 +42,7 @@ pub(super) struct Locks {
 pub(super) struct Mark {
     /// Including those on disk.
     rows: u64,
+    key_updates: usize,
     advisory: usize,
     /// `None`: there were none.
     reservations: Option<SavepointId>,
@@ -48,6 +55,8 @@ impl Locks {
             owner,
             spilled: None,
             rows: Vec::new(),
+            has_exclusive_row: false,
+            key_updates: Vec::new(),
             advisory: Vec::new(),
             reservations: None,
             tables: TableLocks::new(),
@@ -60,6 +69,24 @@ impl Locks {
         let Some(before) = acquired.modes_before() else { return };
         let grants = if name.is_row() { &mut self.rows } else { &mut self.advisory };
         grants.push(Grant { name, modes, before });
+        self.has_exclusive_row |= modes.contains(EXCLUSIVE_ROW);
+    }
+
+    /// Notes the update of a row, if the row is locked in the strongest mode.
+    #[inline]
+    pub fn note_update(&mut self, table: &LockTable, name: impl FnOnce() -> LockName) {
+        if !self.has_exclusive_row || self.key_updates.len() >= ROW_LOCKS {
+            return;
+        }
+        let name = name();
+        if table.modes_of(self.owner, name).contains(EXCLUSIVE_ROW) {
+            self.key_updates.push(name);
+        }
+    }
+
+    /// The rows that [`Locks::note_update`] has noted.
+    pub fn key_updates(&self) -> &[LockName] {
+        &self.key_updates
     }
 
     /// Gives back [`LockModes::WRITE`] of a row's lock. A lock that has moved to disk keeps that mode, which may cost a needless wait.
@@ -147,7 +174,13 @@ impl Locks {
     pub fn mark(&self) -> Mark {
         let rows = self.row_position();
         let reservations = self.reservations.as_ref().map(|reservations| reservations.savepoint());
-        Mark { rows, reservations, advisory: self.advisory.len(), tables: self.tables.clone() }
+        Mark {
+            rows,
+            key_updates: self.key_updates.len(),
+            reservations,
+            advisory: self.advisory.len(),
+            tables: self.tables.clone(),
+        }
     }
 
     /// Ends the use of a mark and of all later ones; the locks stay.
@@ -197,6 +230,7 @@ impl Locks {
             (Some(reservations), Some(savepoint)) => reservations.rollback_to(savepoint),
             _ => self.reservations = None,
         }
+        self.key_updates.truncate(mark.key_updates);
         self.release_rows_from(table, mark.rows, handover);
         release_grants(table, self.owner, &mut self.advisory, mark.advisory, handover);
         // Tables are only appended, so they have the same positions in the mark.

@@ -350,9 +350,12 @@ pub trait Transaction: Statements + Send + Sync {
     fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Waits as a claim of the key would, and takes nothing. False only with [`WaitPolicy::Skip`], if the key has another writer.
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
-    /// Locks the newest version of a row as [`RowLockMode::KeyShare`], whatever the snapshots show. The row is not read, and may be gone
-    /// once the lock is held. False only with [`WaitPolicy::Skip`].
+    /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once the lock is held.
+    /// Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at its key, or
+    /// [updated its keys](Statement::has_key_update). False only with [`WaitPolicy::Skip`].
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// Records for [`Statement::has_key_update`] that a locked row is updated.
+    fn note_update(&self, tree: TreeId, key: &[u8]);
     /// Reduces the lock of a row to its [strength](RowLockMode::strength), unless the transaction has written the row. A statement calls
     /// this when it has locked a row in order to write it, and then leaves it as it is.
     fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()>;

@@ -124,6 +124,7 @@ pub trait Statements {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow>;
+    fn has_key_update(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<bool>;
     fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark>;
     /// `None` deletes.
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()>;
@@ -326,7 +327,7 @@ impl Statement {
     /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
     ///
     /// Under READ COMMITTED, a row that no longer has its [`origin`](LockedRow::of_origin) is deleted, and a deleted row is left
-    /// unlocked. Under REPEATABLE READ, [`RowLockMode::KeyShare`] gets a changed row: the caller raises 40001 if its origin or a key differs.
+    /// unlocked. Under REPEATABLE READ, [`RowLockMode::KeyShare`] gets a changed row: the caller raises 40001 if its keys have changed.
     #[inline]
     pub fn follow_row(
         &self,
@@ -337,6 +338,12 @@ impl Statement {
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
         self.transaction.follow_row(self.id, tree, key, origin, mode, wait)
+    }
+
+    /// Whether a commit since the snapshot has updated a row while it held [`RowLockMode::Exclusive`] on it. As in PostgreSQL, that counts
+    /// as a change of the row's keys. The store's memory of such updates is bounded, so the caller must also compare the keys.
+    pub fn has_key_update(&self, tree: TreeId, key: &[u8]) -> Result<bool> {
+        self.transaction.has_key_update(self.id, tree, key)
     }
 
     /// Marks the statement, which has just begun, as the query of a cursor. `locks_rows`: it has FOR UPDATE or the like.

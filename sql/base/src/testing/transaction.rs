@@ -286,6 +286,11 @@ impl Statements for MemoryTransaction {
         }
     }
 
+    /// This store remembers no update, so the comparison of the keys decides.
+    fn has_key_update(&self, _: StatementId, _: TreeId, _: &[u8]) -> Result<bool> {
+        Ok(false)
+    }
+
     fn mark_cursor(&self, _: StatementId, _: bool) -> Result<CursorMark> {
         Ok(CursorMark::default())
     }
@@ -370,6 +375,8 @@ impl Transaction for MemoryTransaction {
     fn check_key_reuse(&self, _: TreeId, _: &[&[u8]]) -> Result<()> {
         Ok(())
     }
+
+    fn note_update(&self, _: TreeId, _: &[u8]) {}
 
     fn note_move(&self, _: TreeId, _: &[u8], _: &[u8]) {}
 

@@ -5,12 +5,11 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
-use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::EngineTransaction;
-use super::row_locks::too_many_moves;
+use super::row_locks::{origin_of, too_many_moves};
 use crate::sequencer::Since;
 use crate::transaction::moved_rows::Location;
 use crate::transaction::read;
@@ -77,8 +76,7 @@ impl EngineTransaction {
 
     /// Whether the committed row at `present` is another than the one that `snapshot` shows at `key`.
     fn is_replaced(&self, tree: TreeId, key: &[u8], snapshot: Lsn, present: &[u8]) -> Result<bool> {
-        let origin =
-            |row: Option<Bytes>| row.and_then(|row| RowVersion::split(&row).ok().map(|(_, version)| version.origin));
+        let origin = |row: Option<Bytes>| row.and_then(|row| origin_of(&row));
         let then = origin(read::get_at(&self.engine.cache, tree, key, snapshot)?);
         Ok(then.is_some() && then != origin(self.dependencies.accept(self.engine.sequencer.get_newest(tree, present)?)))
     }

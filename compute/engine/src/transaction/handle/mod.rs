@@ -179,7 +179,7 @@ impl EngineTransaction {
         self.unsettled.store(0, Ordering::Release);
         state.statements.end_from(0);
         state.overlay.clear();
-        self.publish_moves(state, committed);
+        self.publish_changes_of_keys(state, committed);
         let handover = self.dependencies.finish(committed, &self.engine.positions);
         state.locks.finish(&self.engine.locks, handover);
     }
@@ -471,12 +471,11 @@ impl Transaction for EngineTransaction {
     }
 
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
-        // No other transaction can remove a row that this one has inserted or updated.
-        let is_own = {
-            let state = self.shared.state.lock();
-            state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some()
-        };
-        Ok(is_own || self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait)?)
+        self.lock_referenced_row(tree, key, wait)
+    }
+
+    fn note_update(&self, tree: TreeId, key: &[u8]) {
+        self.shared.state.lock().locks.note_update(&self.engine.locks, || LockName::row(tree, key));
     }
 
     fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()> {
@@ -694,6 +693,7 @@ impl Transaction for EngineTransaction {
             self.finish(&mut state, None);
             return Ok(self.handover().lsn());
         }
+        let moving = (!state.moves.is_empty()).then(|| self.engine.moved_rows.announce());
         let outcome = self.commit_assembled(&commit);
         if outcome.is_ok() {
             self.engine.write_counts.note(&commit);
@@ -703,6 +703,7 @@ impl Transaction for EngineTransaction {
             self.dependencies.accept(Observed::read((), self.engine.positions.applied()));
         }
         self.finish(&mut state, outcome.as_ref().ok().copied());
+        drop(moving);
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();

@@ -2,11 +2,12 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
+use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::{EngineTransaction, State, over};
-use crate::lock::{Acquired, Grant, LockModes, LockName};
+use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck};
 use crate::sequencer::Since;
 use crate::serializable::Span;
 use crate::transaction::moved_rows::Location;
@@ -52,14 +53,15 @@ impl EngineTransaction {
             let snapshot = state.transaction_snapshot.filter(|_| is_bound).unwrap_or(statement.snapshot);
             (snapshot, state.overlay.visible(id, tree, key)?.is_some())
         };
-        // A request that is bound to fail does not wait for the row's present holder first.
-        let may_be_stale = is_bound && !is_written && self.engine.positions.visible() > snapshot;
-        let first_wait = if may_be_stale { WaitPolicy::Skip } else { wait };
-        let mut is_granted = self.acquire_row_if(tree, key, mode, first_wait, &is_wanted)?;
-        if may_be_stale && is_granted == Some(false) {
-            self.require_unchanged(tree, key, snapshot).inspect_err(|error| self.note_lock_failure(error))?;
-            is_granted = self.acquire_row_if(tree, key, mode, wait, &is_wanted)?;
-        }
+        let is_granted = if self.options.isolation.is_by_statement() || is_written {
+            self.acquire_row_if(tree, key, mode, wait, is_wanted)?
+        } else {
+            let require_usable = || match is_bound {
+                true => self.locked_row(tree, key, snapshot, true).map(drop),
+                false => self.require_same_keys(tree, key, snapshot),
+            };
+            Some(self.acquire_row_while(tree, key, mode, wait, &require_usable)?)
+        };
         match is_granted {
             None => Ok(None),
             Some(false) => Ok(Some(LockedRow::Skipped)),
@@ -72,17 +74,71 @@ impl EngineTransaction {
         }
     }
 
-    /// 40001 if a commit that new snapshots show has changed a row since `snapshot`.
-    #[cold]
-    fn require_unchanged(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<()> {
-        let cache = &self.engine.cache;
-        let visible = self.engine.positions.visible();
-        let _protected = cache.protect(visible);
-        let now = read::get_at(cache, tree, key, visible)?;
-        if now == read::get_at(cache, tree, key, snapshot)? {
-            return Ok(());
+    /// [`Transaction::lock_referenced`].
+    pub(super) fn lock_referenced_row(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
+        // No other transaction can remove a row that this one has inserted or updated.
+        if self.has_written(tree, key)? {
+            return Ok(true);
         }
-        Err(concurrent(if now.is_none() { "delete" } else { "update" }))
+        let snapshot = self.transaction_snapshot()?.filter(|at| !self.engine.sequencer.attached_after(tree, *at));
+        let Some(snapshot) = snapshot else {
+            return self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait);
+        };
+        let require_usable = || self.require_same_keys(tree, key, snapshot);
+        if !self.acquire_row_while(tree, key, RowLockMode::KeyShare, wait, &require_usable)? {
+            return Ok(false);
+        }
+        require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true)
+    }
+
+    /// Takes the lock of a row under REPEATABLE READ; false if it was skipped. A request that is bound to fail does not wait for the
+    /// row's present holder first: it ends with the error of `require_usable`.
+    fn acquire_row_while(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        wait: WaitPolicy,
+        require_usable: Recheck<'_>,
+    ) -> Result<bool> {
+        let name = LockName::row(tree, key);
+        let modes = LockModes::of_row(mode);
+        if self.acquire(name, modes, WaitPolicy::Skip)? {
+            return Ok(true);
+        }
+        let recheck = || require_usable().inspect_err(|error| self.note_lock_failure(error));
+        recheck()?;
+        if wait != WaitPolicy::Block {
+            return self.acquire(name, modes, wait);
+        }
+        let acquired = self.engine.locks.lock_rechecking(self.owner, name, modes, &self.shared.interrupt, &recheck)?;
+        self.keep_lock(name, modes, self.dependencies.accept(acquired))
+    }
+
+    /// 40001 if a commit since `snapshot` has deleted the row at a key, put another row there, or updated it under the strongest lock.
+    fn require_same_keys(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<()> {
+        let newest = match self.dependencies.accept(self.engine.sequencer.changed_since(tree, key, snapshot)?) {
+            Since::Unchanged => return Ok(()),
+            Since::Deleted => return Err(concurrent("update")),
+            Since::Changed(row) => row,
+        };
+        let then = read::get_at(&self.engine.cache, tree, key, snapshot)?;
+        if then.and_then(|row| origin_of(&row)) != origin_of(&newest) || self.has_key_update_since(tree, key, snapshot)
+        {
+            return Err(concurrent("update"));
+        }
+        Ok(())
+    }
+
+    /// Whether a commit since `snapshot` has updated the row at a key under the strongest lock.
+    pub(super) fn has_key_update_since(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> bool {
+        self.dependencies.accept(self.engine.key_updates.has_since(LockName::row(tree, key), snapshot))
+    }
+
+    /// Whether the transaction has written a key, or has created its tree.
+    fn has_written(&self, tree: TreeId, key: &[u8]) -> Result<bool> {
+        let state = self.shared.state.lock();
+        Ok(state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some())
     }
 
     /// Takes the lock of a row; false if it was skipped. `None` as for [`EngineTransaction::lock_row_if`].
@@ -153,7 +209,20 @@ impl EngineTransaction {
                 Location::OtherTree => return Err(moved_to_other_partition()),
                 Location::Replaced => return Ok(LockedRow::Deleted),
             };
-            match self.lock_row_if(id, tree, present, mode, wait, || locate() == location)? {
+            let is_still_there = || locate() == location;
+            let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip, is_still_there)?;
+            if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
+                // If the row has been deleted, the lock is that of a newer row with its key. The moves are asked for after the row
+                // has been read, because a row that has just moved away is missing, too.
+                if self.is_missing(tree, present, &location, origin, snapshot)?
+                    && self.engine.moved_rows.is_complete()
+                    && is_still_there()
+                {
+                    return Ok(LockedRow::Deleted);
+                }
+                locked = self.lock_row_if(id, tree, present, mode, wait, is_still_there)?;
+            }
+            match locked {
                 Some(locked) => break (location, locked),
                 None => self.shared.interrupt.check()?,
             }
@@ -181,6 +250,25 @@ impl EngineTransaction {
             self.release_deleted_row(before, wait);
         }
         Ok(locked)
+    }
+
+    /// Whether a commit has taken the row with this origin from the key to which it has been followed. The key is not locked.
+    fn is_missing(&self, tree: TreeId, key: &[u8], location: &Location, origin: u32, snapshot: Lsn) -> Result<bool> {
+        if self.has_written(tree, key)? {
+            return Ok(false);
+        }
+        let visible = self.engine.positions.visible();
+        let row = match location {
+            // Every waiter for a hot row comes here. It reads the visible state, which needs neither the sequencer nor the log.
+            Location::Same if visible > snapshot => {
+                let _protected = self.engine.cache.protect(visible);
+                read::get_at(&self.engine.cache, tree, key, visible)?
+            }
+            // The move may not be visible yet.
+            Location::Moved(_) => self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?),
+            _ => return Ok(false),
+        };
+        Ok(row.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted))
     }
 
     /// For a key that was written since a statement began: whether a commit had deleted the row that the statement has read, so that
@@ -212,10 +300,12 @@ impl EngineTransaction {
         self.shared.state.lock().locks.release_rows_from(&self.engine.locks, before.position, self.handover());
     }
 
-    /// Makes the moves of a commit known. Must precede the release of its locks.
-    pub(super) fn publish_moves(&self, state: &mut State, committed: Option<Lsn>) {
+    /// Makes the moves and the updates of keys of a commit known. Must precede the release of its locks.
+    pub(super) fn publish_changes_of_keys(&self, state: &mut State, committed: Option<Lsn>) {
+        let Some(lsn) = committed else { return };
         let engine = &self.engine;
-        if let Some(lsn) = committed.filter(|_| !state.moves.is_empty()) {
+        engine.key_updates.publish(state.locks.key_updates(), lsn, || engine.cache.oldest_snapshot());
+        if !state.moves.is_empty() {
             let space = || engine.spilling.new_space();
             engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, engine.cache.oldest_snapshot(), space);
         }
@@ -223,11 +313,7 @@ impl EngineTransaction {
 
     /// [`Transaction::snapshot_has`] under REPEATABLE READ.
     pub(super) fn had_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> Result<Option<bool>> {
-        let is_own = {
-            let state = self.shared.state.lock();
-            state.trees.own(tree).is_some() || state.overlay.latest(tree, key)?.is_some()
-        };
-        if is_own || self.engine.sequencer.attached_after(tree, snapshot) {
+        if self.has_written(tree, key)? || self.engine.sequencer.attached_after(tree, snapshot) {
             return Ok(None);
         }
         Ok(Some(read::get_at(&self.engine.cache, tree, key, snapshot)?.is_some()))
@@ -263,6 +349,11 @@ impl EngineTransaction {
         taken.iter().for_each(|(name, acquired)| state.locks.add(*name, modes, *acquired));
         state.locks.bound(&self.engine.locks, &self.engine.spilling)
     }
+}
+
+/// The origin of a table's row.
+pub(super) fn origin_of(row: &[u8]) -> Option<u32> {
+    RowVersion::split(row).ok().map(|(_, version)| version.origin)
 }
 
 pub(super) fn too_many_moves() -> SqlError {

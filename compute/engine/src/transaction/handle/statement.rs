@@ -371,6 +371,11 @@ impl Statements for EngineTransaction {
         }
     }
 
+    fn has_key_update(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<bool> {
+        let snapshot = self.shared.state.lock().statements.get(id)?.snapshot;
+        Ok(self.has_key_update_since(tree, key, snapshot))
+    }
+
     fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark> {
         let follows_commits = self.options.isolation.is_by_statement() && !self.options.read_only && !locks_rows;
         self.settle()?;

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use alluvium_base::store::CursorMark;
 use alluvium_storage::spill::{SpillError, SpillSpace};
@@ -200,7 +200,18 @@ fn unreadable(error: &SpillError) -> Location {
 pub(crate) struct MovedRows {
     /// The newest commit with moves: later snapshots need not take the mutex.
     last_lsn: AtomicU64,
+    /// The number of [`MovingCommit`]s.
+    moving_commits: AtomicUsize,
     history: Mutex<History>,
+}
+
+/// A commit with moves, from before it is applied until they are published.
+pub(super) struct MovingCommit<'a>(&'a MovedRows);
+
+impl Drop for MovingCommit<'_> {
+    fn drop(&mut self) {
+        self.0.moving_commits.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 #[derive(Default)]
@@ -217,6 +228,17 @@ struct History {
 }
 
 impl MovedRows {
+    /// Announces a commit that will publish moves.
+    pub(super) fn announce(&self) -> MovingCommit<'_> {
+        self.moving_commits.fetch_add(1, Ordering::SeqCst);
+        MovingCommit(self)
+    }
+
+    /// Whether the moves of all commits that have been applied so far are published. If not, a row that has left its key may seem deleted.
+    pub(super) fn is_complete(&self) -> bool {
+        self.moving_commits.load(Ordering::SeqCst) == 0
+    }
+
     /// Adds the moves of a commit that still holds its locks, and forgets those that every snapshot shows.
     pub(super) fn publish(
         &self,
