@@ -70,6 +70,19 @@ impl Difference {
         self.history.last() == Some(&self.step)
     }
 
+    /// Whether the statement runs under REPEATABLE READ, and another session has run a statement that can free a key.
+    pub(crate) fn follows_removal_of_key(&self) -> bool {
+        let session = self.step.session;
+        let Some(begin) = self.history.iter().rposition(|step| step.session == session && step.begins_block()) else {
+            return false;
+        };
+        let may_free_key = |step: &Step| {
+            ["DELETE", "SET id =", "SET code =", "SET live ="].iter().any(|words| step.statement.contains(words))
+        };
+        self.history[begin].statement.ends_with("REPEATABLE READ")
+            && self.history.iter().any(|step| step.session != session && may_free_key(step))
+    }
+
     /// Whether this is a probe to which the candidate has returned all rows of the reference, and further ones.
     pub(crate) fn locks_fewer_rows(&self) -> bool {
         let (Outcome::Answer(expected), Outcome::Answer(found)) = (&self.expected, &self.found) else { return false };

@@ -66,6 +66,7 @@ pub(crate) const KNOWN: &[Known] = &[
             matches!(&difference.found, Outcome::Error { state, message }
                 if *state == SqlState::T_R_SERIALIZATION_FAILURE
                     && message.ends_with("snapshot has another row with the same unique key."))
+                && difference.follows_removal_of_key()
         },
     },
 ];
