@@ -28,8 +28,8 @@
 //!   (`sql/executor/src/row_writer/uniqueness.rs`). So is one with a nondeterministic collation.
 //! - A writer of an EXCLUDE constraint locks the values that are compared by `=`. The index is searched at the newest
 //!   snapshot when the statement or the transaction ends (`sql/executor/src/table/exclusion/mod.rs`).
-//! - The executor checks new references (`sql/executor/src/row_writer/references.rs`). Referential actions are nested statements,
-//!   which it starts through `StatementRunner`.
+//! - Checks of references and of deferrable keys, referential actions and AFTER triggers share one queue, in PostgreSQL's order
+//!   (`sql/executor/src/events/mod.rs`). Referential actions are nested statements, which run through `StatementRunner`.
 //! - Index expressions and generated columns are immutable and read only their row
 //!   (`sql/executor/src/table/computed.rs`).
 //! - Every assignment to a domain is a cast, and the cast checks the domain's constraints
@@ -43,8 +43,8 @@
 //! - A write through a parent locks and plans a member when the first row reaches it, and checks that it is still
 //!   attached (`sql/executor/src/hierarchy/mod.rs`). Policies, statement triggers and transition tables are those of the
 //!   named table; constraints, indexes and row triggers are the member's (`sql/executor/src/row_writer/members.rs`).
-//! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
-//!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers
+//! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows
+//!   (`sql/executor/src/trigger/`). A plan with triggers
 //!   reads whole rows, holds none back and is never point work.
 //! - The changes of published tables are captured as their rows are written (`sql/executor/src/capture/mod.rs`).
 //! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
@@ -62,6 +62,7 @@ mod compile;
 mod context;
 pub mod copy;
 pub mod engine;
+pub mod events;
 mod expr;
 mod hierarchy;
 mod memory;
@@ -90,6 +91,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 pub use capture::TableCapture;
 pub(crate) use context::Context;
+use events::StatementEvents;
 pub use expr::row_program::RowExpr;
 pub(crate) use expr::row_program::RowProgram;
 pub use expr::simple_expr::{Evaluator, SimpleExpr};
@@ -98,13 +100,12 @@ pub use hierarchy::PartitionLocks;
 pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::{Window, load_by_unique_keys};
-pub use row_writer::references::{DeletedKeys, KeysMark, TakenKey};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
 use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
-pub use trigger::{AfterTriggers, DeferredEvent, EventLog, RowLocators, SystemColumn, TransitionTables, TriggerCall};
+pub use trigger::{RowLocators, SystemColumn, TriggerCall};
 
 use crate::table::RowIds;
 
@@ -264,14 +265,14 @@ impl Execution {
         self.context.run_after_statement()
     }
 
-    /// Lets a referential action add to the triggers that its cause has queued. [`DeletedKeys::take_triggers`] returns them.
-    pub fn continue_triggers(&self, queued: Option<Box<AfterTriggers>>) {
-        self.context.references.triggers.replace(queued);
+    /// Lets a referential action add to the events that its cause has queued. [`Execution::into_events`] returns them.
+    pub fn continue_events(&self, queued: Box<StatementEvents>) {
+        self.context.continue_events(queued);
     }
 
-    /// The keys that [`Execution::run_after_statement`] would act on, for a caller that queues them.
-    pub fn into_deleted_keys(self) -> Option<DeletedKeys> {
-        self.context.take_deleted_keys()
+    /// The events that [`Execution::run_after_statement`] would run, for a caller that runs them itself.
+    pub fn into_events(self) -> Option<Box<StatementEvents>> {
+        self.context.take_events()
     }
 
     /// Rows inserted, updated or deleted by the statement's main operator; `None` when that changes nothing.

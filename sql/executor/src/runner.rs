@@ -7,14 +7,13 @@ use alluvium_catalog::Oid;
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_types::Row;
 
-use super::{Context, DeletedKeys, TriggerCall};
+use super::{Context, StatementEvents, TriggerCall};
 
 /// Runs statements on behalf of an execution, in its transaction and on its thread. They share its interrupt and its memory limit.
 /// The execution's own statement may still be open; it does not see their writes.
 pub trait StatementRunner: Send + Sync {
-    /// Runs the referential actions for the keys that a statement has written, and checks or defers its deferrable constraints.
-    /// Then fires or defers its AFTER triggers.
-    fn run_after_statement(self: Arc<Self>, keys: DeletedKeys) -> Result<()>;
+    /// Runs or defers the events of a statement: checks of constraints, referential actions and AFTER triggers.
+    fn run_after_statement(self: Arc<Self>, events: Box<StatementEvents>) -> Result<()>;
 
     /// Calls the function of a trigger, and returns the row that it has returned, if any.
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>>;
@@ -47,8 +46,8 @@ impl Context {
     /// Hands the work that an execution leaves for its end to the runner.
     #[inline]
     pub(crate) fn run_after_statement(&self) -> Result<()> {
-        let Some(keys) = self.take_deleted_keys() else { return Ok(()) };
+        let Some(events) = self.take_events() else { return Ok(()) };
         let runner = self.exec().runner.clone();
-        runner.ok_or_else(|| SqlError::internal("referential actions need a session"))?.run_after_statement(keys)
+        runner.ok_or_else(|| SqlError::internal("referential actions need a session"))?.run_after_statement(events)
     }
 }

@@ -36,9 +36,8 @@
 //! - A plan records the catalog lookups that made it (`sql/session/src/statements/plan_dependencies.rs`), including statistics and
 //!   names that were not found. It is checked against the catalog of the session that uses it, so uncommitted DDL,
 //!   rollback and replicas need no invalidation messages.
-//! - A deferred check records a key, not a row, and reads the tables as they are at commit. ROLLBACK TO SAVEPOINT
-//!   therefore has no checks to remove (`sql/session/src/transactions/deferred.rs`). It does cut back the log of deferred triggers,
-//!   and the record of which have fired (`sql/session/src/triggers/deferred.rs`).
+//! - Deferred checks and triggers share one log, and run in its order. A check reads the tables as they are when it runs. ROLLBACK TO
+//!   SAVEPOINT cuts back the log, and the record of which events have run (`sql/session/src/transactions/deferred.rs`).
 //! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/notifications/mod.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.

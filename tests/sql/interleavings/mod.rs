@@ -271,6 +271,26 @@ async fn a_deferred_check_locks_when_it_is_made() {
 }
 
 #[tokio::test]
+async fn the_reference_of_a_superseded_row_is_not_checked() {
+    run("locks/superseded_references").await.0.stop();
+}
+
+#[tokio::test]
+async fn checks_actions_and_triggers_run_in_the_order_of_their_rows() {
+    run("locks/event_order").await.0.stop();
+}
+
+#[tokio::test]
+async fn an_update_under_the_strongest_lock_counts_as_a_change_of_keys() {
+    run("locks/key_updates").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_statement_does_not_wait_for_a_row_that_it_cannot_write() {
+    run("locks/needless_waits").await.0.stop();
+}
+
+#[tokio::test]
 async fn an_insert_takes_its_keys_in_the_order_of_its_rows() {
     run("locks/insert_order").await.0.stop();
 }

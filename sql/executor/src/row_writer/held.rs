@@ -11,13 +11,12 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{CursorMark, RowLockMode};
-use alluvium_catalog::TriggerEvent;
 use alluvium_catalog::changes::RowAction;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use super::target::already_modified;
-use super::{Assignments, RowWriter, TargetRow};
+use super::{Assignments, RowChange, RowState, RowWriter, TargetRow};
 use crate::Context;
 use crate::spill::{RowBuffer, RowPosition};
 use crate::table::version_of;
@@ -130,7 +129,14 @@ impl RowWriter {
             return self.skip_deleted(update, cx);
         };
         let out_of_line = access.codec().out_of_line(&latest)?;
-        let target = TargetRow { key: key.clone(), version, out_of_line, lock: RowLockMode::Update, member: None };
+        let target = TargetRow {
+            key: key.clone(),
+            version,
+            out_of_line,
+            lock: RowLockMode::Update,
+            is_checked: false,
+            member: None,
+        };
         // A trigger may have changed further columns.
         let is_changed = |column: &usize| update.is_assigned[*column] != 0 || !old[*column].is_identical(&new[*column]);
         let changed = || (0..old.len()).filter(is_changed);
@@ -160,8 +166,8 @@ impl RowWriter {
                 return Err(already_modified(RowAction::Update));
             }
         }
-        let version = version_of(update.stored)?;
-        let locators = || self.old_locator(update.key, version);
-        self.after_row(TriggerEvent::Update, Some(update.old), Some(update.new), locators, cx)
+        let old = RowState { values: update.old, stored: Some((update.key, version_of(update.stored)?)) };
+        let new = RowState { values: update.new, stored: None };
+        self.queue_triggers(&RowChange { old: Some(old), new: Some(new) }, cx)
     }
 }

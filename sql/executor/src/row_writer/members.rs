@@ -16,11 +16,11 @@ use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 
-use super::{Assignments, InsertBuffer, Intent, RowWriter, TargetRow, TargetState};
+use super::{Assignments, InsertBuffer, Intent, RowChange, RowState, RowWriter, TargetRow, TargetState};
 use crate::Context;
 use crate::capture::Capture;
 use crate::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
-use crate::table::{ColumnDecoder, LoadFailure, RowBatch, partition_violation};
+use crate::table::{ColumnDecoder, ForeignKeyAccess, LoadFailure, RowBatch, partition_violation};
 
 /// Memory of the rows that a statement holds back for all partitions together, bytes.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -33,6 +33,8 @@ const MAX_NUMBERED_ROWS: u64 = 1 << 20;
 pub(crate) struct MemberRow {
     pub(crate) member: Arc<Member>,
     pub(crate) values: Row,
+    /// The assignments and the new row of its update, if that stays in the member and [is checked](TargetRow::is_checked).
+    pub(crate) checked_update: Option<(Assignments, Row)>,
     /// Whether an update may move it to another partition.
     pub(crate) may_move: bool,
 }
@@ -229,6 +231,7 @@ impl RowWriter {
 
     /// [`RowWriter::lock`] for a row whose locator names its member.
     pub(super) fn lock_member(
+        &self,
         members: &Members,
         decoders: &[ColumnDecoder],
         row: &mut [Datum],
@@ -246,10 +249,15 @@ impl RowWriter {
             cx.statement(),
             &mut values,
         )?;
-        let mode = Self::lock_mode_in(&member, &values, intent, cx)?;
+        let action = intent.action();
+        let (mode, mut checked_update) = match intent {
+            Intent::Delete => (member.writer.lock_mode_for_deletion(), None),
+            Intent::Update(assignments, new) => self.prepare_update_in(&member, &values, assignments, new, cx)?,
+        };
         values.push(locator);
-        let mut state = member.writer.lock_stored(&member.decoders, &mut values, mode, intent.action(), cx)?;
+        let mut state = member.writer.lock_stored(&member.decoders, &mut values, mode, action, cx)?;
         if let (Some(locator), TargetState::Updated(_)) = (values.pop(), &state) {
+            checked_update = None;
             row[decoders.len()] = access.member_locator(&locator)?;
             for (decoder, value) in
                 decoders.iter().zip(row).filter(|(decoder, _)| member.position(decoder.column).is_ok())
@@ -258,22 +266,37 @@ impl RowWriter {
             }
         }
         if let TargetState::Unchanged(target) | TargetState::Updated(target) = &mut state {
-            target.member = Some(Box::new(MemberRow { member, values, may_move: true }));
+            target.is_checked = checked_update.is_some();
+            target.member = Some(Box::new(MemberRow { member, values, checked_update, may_move: true }));
         }
         Ok(state)
     }
 
-    /// [`RowWriter::lock_mode`] for a row of a member. A row that leaves its partition is deleted there.
-    fn lock_mode_in(member: &Member, old: &[Datum], intent: Intent<'_>, cx: &Context) -> Result<RowLockMode> {
+    /// The steps of an update that precede the lock on a row of a member. Returns the mode of that lock, and [`MemberRow::checked_update`].
+    fn prepare_update_in(
+        &self,
+        member: &Member,
+        old: &[Datum],
+        assignments: &Assignments,
+        new: &mut [Datum],
+        cx: &Context,
+    ) -> Result<(RowLockMode, Option<(Assignments, Row)>)> {
         let writer = &member.writer;
-        let Intent::Update(assignments, new) = intent else { return writer.lock_mode(old, intent, cx) };
-        let (assignments, new) = Self::assign_in(member, old, assignments, new)?;
-        let mode = writer.lock_mode(old, Intent::Update(&assignments, &new), cx)?;
-        // With BEFORE triggers, the new values are not known yet.
-        if mode.is_write() && !writer.is_within_bounds(&new, cx)? {
-            return writer.lock_mode(old, Intent::Delete, cx);
+        let (assignments, mut values) = Self::assign_in(member, old, assignments, new)?;
+        if writer.triggers_before(TriggerEvent::Update).is_some() {
+            return Ok((writer.lock_mode_by_columns(&assignments), None));
         }
-        Ok(mode)
+        writer.access.generate(&mut values, cx.eval())?;
+        member.export(&values, new);
+        if !writer.is_within_bounds(&values, cx)? {
+            // A row that leaves its partition is deleted there.
+            self.check_bounds(new, cx)?;
+            return Ok((writer.lock_mode_for_deletion(), None));
+        }
+        self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+        writer.access.require_calls(Some(old), &values, cx.eval())?;
+        writer.check_constraints(&values, cx)?;
+        Ok((assignments.lock_mode_by_values(old, &values), Some((assignments, values))))
     }
 
     /// The assignments and the new row of an update as a member has them. `old` is the member's row, and `new` that of the named table.
@@ -297,26 +320,30 @@ impl RowWriter {
     pub(super) fn update_member(
         &self,
         target: TargetRow,
-        MemberRow { member, values: old, may_move }: MemberRow,
+        MemberRow { member, values: old, checked_update, may_move }: MemberRow,
         assignments: &Assignments,
         new: &mut Row,
         cx: &Context,
     ) -> Result<bool> {
         let writer = &member.writer;
-        let (assignments, mut values) = Self::assign_in(&member, &old, assignments, new)?;
-        if !writer.before_update(&target, &old, &mut values, cx)? {
-            return Ok(false);
-        }
-        writer.access.generate(&mut values, cx.eval())?;
-        member.export(&values, new);
-        if writer.is_within_bounds(&values, cx)? {
-            self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+        if let Some((assignments, values)) = checked_update {
             writer.replace(target, &old, &assignments, &values, cx)?;
         } else {
-            let Some(members) = self.members().filter(|_| may_move) else { return Err(conflict_moves_row()) };
-            self.check_bounds(new, cx)?;
-            if !self.move_row(target, (&member, &old), members.route(new, cx)?, new, cx)? {
+            let (assignments, mut values) = Self::assign_in(&member, &old, assignments, new)?;
+            if !writer.before_update(&target, &old, &mut values, cx)? {
                 return Ok(false);
+            }
+            writer.access.generate(&mut values, cx.eval())?;
+            member.export(&values, new);
+            if writer.is_within_bounds(&values, cx)? {
+                self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+                writer.replace(target, &old, &assignments, &values, cx)?;
+            } else {
+                let Some(members) = self.members().filter(|_| may_move) else { return Err(conflict_moves_row()) };
+                self.check_bounds(new, cx)?;
+                if !self.move_row(target, (&member, &old), members.route(new, cx)?, new, cx)? {
+                    return Ok(false);
+                }
             }
         }
         if self.triggers.is_some() {
@@ -349,23 +376,16 @@ impl RowWriter {
         writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
         cx.tally.count_write(writer.access.table(), Counter::Deleted);
         cx.note_deleted(&writer.access, old)?;
-        writer.after_row(
-            TriggerEvent::Delete,
-            Some(old),
-            None,
-            || writer.old_locator(&target.key, target.version),
-            cx,
-        )?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;
         if routed.is_some() {
             self.require_movable(writer, cx)?;
         }
-        let moved = from.import(new);
-        for key in &writer.referenced {
-            let mut others = routed.iter().flat_map(|routed| &routed.member.writer.referenced);
-            let follows = others.any(|other| other.constraint().oid == key.constraint().oid);
-            cx.record_deleted_keys(std::slice::from_ref(key), old, follows.then_some(&moved[..]))?;
-        }
+        let arriving = || routed.iter().flat_map(|routed| &routed.member.writer.referenced);
+        let follows =
+            |key: &Arc<ForeignKeyAccess>| arriving().any(|other| other.constraint().oid == key.constraint().oid);
+        let (following, staying): (Vec<_>, Vec<_>) = writer.referenced.iter().cloned().partition(follows);
+        let deleted = RowState { values: old, stored: Some((&target.key, target.version)) };
+        writer.queue_events(&RowChange { old: Some(deleted), new: None }, &staying, cx)?;
         let Some(RoutedRow { member, values }) = routed else { return Ok(false) };
         let written = member.writer.access.insert_moved(cx.write_context(), &values)?;
         let capture = member.writer.change_capture(cx)?;
@@ -374,9 +394,9 @@ impl RowWriter {
         {
             capture.insert_in_order(&member.writer.access, &values, cx)?;
         }
-        let (key, version) = (written.key.clone(), written.version);
-        cx.note_updated((&member.writer.access, &capture), None, written, &values)?;
-        member.writer.after_insert(&values, Some((&key, version)), cx)?;
+        cx.note_updated((&member.writer.access, &capture), None, &written, &values)?;
+        member.writer.after_insert(&values, Some((&written.key, written.version)), cx)?;
+        cx.record_deleted_keys(&following, old, Some(&from.import(new)))?;
         new.push(member_locator_of(member.table().oid));
         Ok(true)
     }

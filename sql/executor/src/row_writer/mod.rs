@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! BEFORE triggers → generated columns → policies → NOT NULL and CHECK → row and index entries → capture →
-//! foreign and deferrable keys → queue of AFTER triggers → check options of views
+//! queue of events (foreign keys, deferrable keys, AFTER triggers) → check options of views
 //! ```
 //!
 //! The order is PostgreSQL's, and it decides which error a row with several faults raises. Statements choose the rows and
@@ -18,23 +18,28 @@ mod members;
 pub(crate) mod postponed;
 mod read_ahead;
 pub(crate) mod references;
+mod row_events;
 mod target;
 pub(crate) mod uniqueness;
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::RowLockMode;
 use alluvium_base::usage::Counter;
-use alluvium_catalog::TriggerEvent;
 use alluvium_catalog::changes::RowAction;
+use alluvium_catalog::{Oid, TriggerEvent};
 use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
 use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
+use hashbrown::HashMap;
 pub(super) use members::MemberRow;
 use members::PartitionBuffers;
+use parking_lot::Mutex;
 pub(super) use read_ahead::{EarlyValues, WriteForecast};
+pub(super) use row_events::{RowChange, RowState};
 pub(super) use target::{Intent, TargetRow, TargetState};
 
 use super::capture::Capture;
@@ -42,7 +47,8 @@ use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::{RowLocators, Triggers};
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ForeignKeyAccess, LoadFailure, RowBatch, TableAccess, TableLoader, check_not_null, row_check_violation,
+    ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, check_not_null,
+    row_check_violation,
 };
 
 /// A compiled [`ResultRelation`]. Executions share it.
@@ -52,6 +58,8 @@ pub(crate) struct RowWriter {
     constraints: Vec<(RowCheck, CompiledExpr)>,
     check_options: Vec<(RowCheck, CompiledExpr)>,
     references: Vec<Arc<ForeignKeyAccess>>,
+    /// Those of the table's other foreign keys that an update has had to check.
+    unplanned_references: Mutex<HashMap<Oid, Arc<ForeignKeyAccess>>>,
     referenced: Vec<Arc<ForeignKeyAccess>>,
     triggers: Option<Arc<Triggers>>,
     /// Whether the target is a view, which stores nothing.
@@ -99,6 +107,13 @@ impl Assignments {
     /// Whether a column of a unique key is assigned, whatever its value.
     fn assigns_key(&self) -> bool {
         self.values.iter().any(|(column, _)| self.keys.contains(column))
+    }
+
+    /// The mode in which a row is locked for an update whose new values are known.
+    #[inline]
+    fn lock_mode_by_values(&self, old: &[Datum], new: &[Datum]) -> RowLockMode {
+        let changes_key = self.keys.iter().any(|key| !old[*key].is_identical(&new[*key]));
+        if changes_key { RowLockMode::Delete } else { RowLockMode::Update }
     }
 
     /// Whether a column is assigned or generated anew.
@@ -169,6 +184,7 @@ impl RowWriter {
             constraints,
             check_options,
             references,
+            unplanned_references: Mutex::default(),
             referenced,
             triggers,
             is_view: table.is_view(),
@@ -284,20 +300,24 @@ impl RowWriter {
         buffer: &mut InsertBuffer,
         cx: &Context,
     ) -> Result<(), LoadFailure> {
-        // A table with triggers has no buffer.
-        let mut written = None;
-        match buffer {
-            InsertBuffer::None if self.is_view => {}
+        let written;
+        let stored = match buffer {
+            InsertBuffer::None if self.is_view => None,
             InsertBuffer::None | InsertBuffer::Partitions(_) => {
-                cx.note_written(&self.access, written.insert(self.access.insert(cx.write_context(), row)?))
+                written = self.access.insert(cx.write_context(), row)?;
+                cx.note_written(&self.access, &written);
+                Some((&written.key[..], written.version))
             }
-            InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
-            InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
-        }
+            InsertBuffer::Batch(batch) => {
+                batch.push(cx.write_context(), row)?;
+                Some(batch.last_row())
+            }
+            InsertBuffer::Load(loader) => loader.push(cx.write_context(), row).map(|()| None)?,
+        };
         if let Some(capture) = self.change_capture(cx)? {
             capture.insert_in_order(&self.access, row, cx)?;
         }
-        Ok(self.after_insert(row, written.as_ref().map(|written| (&written.key[..], written.version)), cx)?)
+        Ok(self.after_insert(row, stored, cx)?)
     }
 
     /// The steps that follow the write of a new row.
@@ -306,8 +326,7 @@ impl RowWriter {
         if !self.is_view {
             cx.tally.count_write(self.access.table(), Counter::Inserted);
         }
-        self.record_keys(None, row, cx)?;
-        self.after_row(TriggerEvent::Insert, None, Some(row), || RowLocators::new(None, stored), cx)?;
+        self.queue_events(&RowChange { old: None, new: Some(RowState { values: row, stored }) }, &[], cx)?;
         self.check(&self.check_options, row, cx)
     }
 
@@ -349,10 +368,18 @@ impl RowWriter {
         if self.is_view {
             return self.check(&self.check_options, new, cx).map(|()| true);
         }
-        access.generate(new, cx.eval())?;
-        self.check_bounds(new, cx)?;
-        self.check_policies(&[PolicyCheck::Updated], new, cx)?;
+        if !target.is_checked {
+            self.complete_update(new, cx)?;
+        }
         self.replace(target, old, assignments, new, cx)
+    }
+
+    /// The steps of [`RowWriter::update`] between the BEFORE triggers and the constraints.
+    #[inline]
+    fn complete_update(&self, new: &mut [Datum], cx: &Context) -> Result<()> {
+        self.access.generate(new, cx.eval())?;
+        self.check_bounds(new, cx)?;
+        self.check_policies(&[PolicyCheck::Updated], new, cx)
     }
 
     /// The triggers, if any of them runs before each row is changed.
@@ -389,11 +416,14 @@ impl RowWriter {
         cx: &Context,
     ) -> Result<bool> {
         let (access, triggers) = (&*self.access, self.triggers_before(TriggerEvent::Update));
-        access.require_calls(Some(old), new, cx.eval())?;
-        self.with_whole_row(&target, assignments, new, cx, |new| self.check_constraints(new, cx))?;
+        let long_values = || Ok(&target.out_of_line);
+        if !target.is_checked {
+            access.require_calls(Some(old), new, cx.eval())?;
+            self.with_whole_row(long_values, assignments, new, cx, |new| self.check_constraints(new, cx))?;
+        }
         // Reported last, but tested while the old long values can still be read for the error's detail.
         let in_views =
-            self.with_whole_row(&target, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
+            self.with_whole_row(long_values, assignments, new, cx, |new| self.check(&self.check_options, new, cx));
         let differs = |column: &usize| !old[*column].is_identical(&new[*column]);
         let changes_key =
             assignments.keys.iter().any(differs) || triggers.is_some() && access.unique_columns().iter().any(differs);
@@ -401,7 +431,6 @@ impl RowWriter {
         if self.hold_if_blocked(&target, old, assignments, new, cx)? {
             return in_views.map(|()| true);
         }
-        cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
         let capture = self.change_capture(cx)?;
         let pending = capture.as_ref().map(|capture| capture.begin_update(access, &target, (old, new), changes, cx));
@@ -416,13 +445,15 @@ impl RowWriter {
         if let Some(pending) = pending {
             pending.finish(&self.access, &written, cx)?;
         }
-        let stored = self.triggers.is_some().then(|| (written.key.clone(), written.version));
-        cx.note_updated((&self.access, &capture), Some(&target.key), written, new)?;
+        cx.statement().note_update(access.tree(), &target.key);
+        if written.key != target.key {
+            cx.statement().note_update(access.tree(), &written.key);
+        }
+        cx.note_updated((&self.access, &capture), Some(&target.key), &written, new)?;
         cx.tally.count_write(access.table(), Counter::Updated);
-        self.record_keys(Some(old), new, cx)?;
-        let stored = stored.as_ref().map(|(key, version)| (&key[..], *version));
-        let locators = || RowLocators::new(Some((&target.key, target.version)), stored);
-        self.after_row(TriggerEvent::Update, Some(old), Some(new), locators, cx)?;
+        let old = RowState { values: old, stored: Some((&target.key, target.version)) };
+        let new = RowState { values: new, stored: Some((&written.key, written.version)) };
+        self.queue_events(&RowChange { old: Some(old), new: Some(new) }, &self.referenced, cx)?;
         in_views.map(|()| true)
     }
 
@@ -437,7 +468,6 @@ impl RowWriter {
             return Ok(false);
         }
         if !self.is_view {
-            cx.record_deleted_keys(&self.referenced, old, None)?;
             if let Some(capture) = self.change_capture(cx)? {
                 capture.require_identity(RowAction::Delete)?;
                 capture.delete(&self.access, &target, old, cx)?;
@@ -447,8 +477,8 @@ impl RowWriter {
             cx.tally.count_write(self.access.table(), Counter::Deleted);
             cx.note_deleted(&self.access, old)?;
         }
-        self.after_row(TriggerEvent::Delete, Some(old), None, || self.old_locator(&target.key, target.version), cx)
-            .map(|()| true)
+        let old = RowState { values: old, stored: (!self.is_view).then_some((&target.key, target.version)) };
+        self.queue_events(&RowChange { old: Some(old), new: None }, &self.referenced, cx).map(|()| true)
     }
 
     /// Runs the triggers before a deletion, and then locks the row for it. False if one of them skips the row.
@@ -488,18 +518,6 @@ impl RowWriter {
     }
 
     #[inline]
-    fn after_row(
-        &self,
-        event: TriggerEvent,
-        old: Option<&[Datum]>,
-        new: Option<&[Datum]>,
-        locators: impl Fn() -> RowLocators,
-        cx: &Context,
-    ) -> Result<()> {
-        self.triggers.as_ref().map_or(Ok(()), |triggers| triggers.after_row(event, old, new, locators, cx))
-    }
-
-    #[inline]
     fn check_policies(&self, kinds: &[PolicyCheck], row: &[Datum], cx: &Context) -> Result<()> {
         for policy in &self.policies {
             if matches!(&policy.0, RowCheck::Policy(kind, _) if kinds.contains(kind)) {
@@ -526,19 +544,12 @@ impl RowWriter {
         Ok(())
     }
 
-    /// Records the keys of a written row that are checked at the end of the statement.
-    #[inline]
-    fn record_keys(&self, old: Option<&[Datum]>, new: &[Datum], cx: &Context) -> Result<()> {
-        cx.refer(&self.references, old, new)?;
-        cx.note_unique(&self.access, old, new)
-    }
-
     /// Runs a check of an updated row. Its error shows the row, so a failed check is repeated with the long values that the
     /// statement has not read.
     #[inline]
-    fn with_whole_row(
+    fn with_whole_row<L: Borrow<OutOfLineValues>>(
         &self,
-        target: &TargetRow,
+        long_values: impl FnOnce() -> Result<L>,
         assignments: &Assignments,
         new: &[Datum],
         cx: &Context,
@@ -549,15 +560,21 @@ impl RowWriter {
             if self.triggers.is_some() {
                 return Err(error);
             }
-            check(&self.whole_row(target, assignments, new, cx)?)?;
+            check(&self.whole_row(long_values()?.borrow(), assignments, new, cx)?)?;
             Err(error)
         })
     }
 
     #[cold]
-    fn whole_row(&self, target: &TargetRow, assignments: &Assignments, new: &[Datum], cx: &Context) -> Result<Row> {
+    fn whole_row(
+        &self,
+        long_values: &OutOfLineValues,
+        assignments: &Assignments,
+        new: &[Datum],
+        cx: &Context,
+    ) -> Result<Row> {
         let mut whole = new.to_vec();
-        self.access.codec().read_long(&target.out_of_line, cx.statement(), &mut whole)?;
+        self.access.codec().read_long(long_values, cx.statement(), &mut whole)?;
         for column in (0..new.len()).filter(|column| assignments.changes(&self.access, *column)) {
             whole[column].clone_from(&new[column]);
         }

@@ -93,13 +93,13 @@ impl Context {
         &self,
         (access, capture): (&Arc<TableAccess>, &Capture),
         old_key: Option<&Bytes>,
-        written: Written,
+        written: &Written,
         row: &[Datum],
     ) -> Result<()> {
-        self.note_written(access, &written);
+        self.note_written(access, written);
         let Written { key, unplaced: Some(stored), .. } = written else { return Ok(()) };
         // Moves are followed one by one, so no two rows may have one key in between. No primary key begins with a zero byte.
-        let interim = old_key.filter(|old| **old != key).map_or(Datum::Null, |old| {
+        let interim = old_key.filter(|old| *old != key).map_or(Datum::Null, |old| {
             let interim = [&[0][..], &old[..]].concat();
             self.statement().note_move(access.tree(), old, &interim);
             Datum::Bytea(interim.into())
@@ -114,8 +114,8 @@ impl Context {
             Datum::Int8(table as i64),
             Datum::Bool(old_key.is_none()),
             interim,
-            Datum::Bytea(key),
-            Datum::Bytea(stored),
+            Datum::Bytea(key.clone()),
+            Datum::Bytea(stored.clone()),
         ];
         postponed.rows.push(head.into_iter().chain(row.iter().cloned()).collect())?;
         self.postponed.set(Some(postponed));

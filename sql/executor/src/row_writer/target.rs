@@ -4,6 +4,9 @@
 //! PostgreSQL's. Without BEFORE triggers it follows from the new values, and the lock tells at once that the row is being written. With
 //! them it follows from the assigned columns, and the row is merely locked while they run. The lock is raised later only where
 //! PostgreSQL raises it too: if a trigger, or the newer version of the row, leads to the change of a key.
+//!
+//! Without BEFORE triggers, the new row is also tested against the constraints before the lock is requested. An update that violates one
+//! therefore waits for nothing. If the row turns out to have changed, the update is computed and tested again.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
@@ -25,20 +28,21 @@ pub(crate) struct TargetRow {
     pub(crate) out_of_line: OutOfLineValues,
     /// The mode in which the statement has locked the row.
     pub(crate) lock: RowLockMode,
+    /// Whether the update that it was locked for has its generated columns and has passed the policies and constraints.
+    pub(crate) is_checked: bool,
     /// Present if it is stored in a descendant.
     pub(crate) member: Option<Box<MemberRow>>,
 }
 
 /// The purpose for which a row is locked.
-#[derive(Clone, Copy)]
 pub(crate) enum Intent<'a> {
     /// An update to the columns that [`RowWriter::assign`] has computed.
-    Update(&'a Assignments, &'a [Datum]),
+    Update(&'a Assignments, &'a mut [Datum]),
     Delete,
 }
 
 impl Intent<'_> {
-    pub(super) fn action(self) -> RowAction {
+    pub(super) fn action(&self) -> RowAction {
         match self {
             Self::Update(..) => RowAction::Update,
             Self::Delete => RowAction::Delete,
@@ -75,36 +79,55 @@ impl RowWriter {
                 version: RowVersion::FROZEN,
                 out_of_line: OutOfLineValues::default(),
                 lock: RowLockMode::Delete,
+                is_checked: false,
                 member: None,
             }));
         }
         if let Some(members) = self.members() {
-            return Self::lock_member(members, decoders, row, intent, cx);
+            return self.lock_member(members, decoders, row, intent, cx);
         }
-        let mode = self.lock_mode(row, intent, cx)?;
-        self.lock_stored(decoders, row, mode, intent.action(), cx)
+        let action = intent.action();
+        let (mode, is_checked) = match intent {
+            Intent::Delete => (self.lock_mode_for_deletion(), false),
+            Intent::Update(assignments, _) if self.triggers_before(TriggerEvent::Update).is_some() => {
+                (self.lock_mode_by_columns(assignments), false)
+            }
+            Intent::Update(assignments, new) => {
+                self.check_before_lock(&row[..=decoders.len()], assignments, new, cx)?;
+                (assignments.lock_mode_by_values(row, new), true)
+            }
+        };
+        let mut state = self.lock_stored(decoders, row, mode, action, cx)?;
+        if let TargetState::Unchanged(target) = &mut state {
+            target.is_checked = is_checked;
+        }
+        Ok(state)
     }
 
-    /// The mode in which a row of this writer's own table is locked. `old` begins with its columns, if it is to be updated.
+    /// Computes the generated columns of an update and tests the new row. `old` has the columns and the locator of the row as it was read.
     #[inline]
-    pub(super) fn lock_mode(&self, old: &[Datum], intent: Intent<'_>, cx: &Context) -> Result<RowLockMode> {
-        let Intent::Update(assignments, new) = intent else {
-            let has_triggers = self.triggers_before(TriggerEvent::Delete).is_some();
-            return Ok(if has_triggers { RowLockMode::Exclusive } else { RowLockMode::Delete });
+    fn check_before_lock(
+        &self,
+        old: &[Datum],
+        assignments: &Assignments,
+        new: &mut [Datum],
+        cx: &Context,
+    ) -> Result<()> {
+        let access = &*self.access;
+        let (locator, old) = old.split_last().expect("a row that is updated has a locator");
+        self.complete_update(new, cx)?;
+        access.require_calls(Some(old), new, cx.eval())?;
+        let long_values = || {
+            let stored = cx.statement().get(access.tree(), &access.locate(locator)?.key)?;
+            access.codec().out_of_line(&stored.ok_or_else(|| SqlError::internal("a scanned row no longer exists"))?)
         };
-        if self.triggers_before(TriggerEvent::Update).is_some() {
-            return Ok(self.lock_mode_by_columns(assignments));
-        }
-        let changes_key = |new: &[Datum]| assignments.keys.iter().any(|key| !old[*key].is_identical(&new[*key]));
-        let is_generated = |key: &usize| self.access.table().columns[*key].generated.is_some();
-        let is_key_changed = if assignments.keys.iter().any(is_generated) {
-            let mut new = new.to_vec();
-            self.access.generate(&mut new, cx.eval())?;
-            changes_key(&new)
-        } else {
-            changes_key(new)
-        };
-        Ok(if is_key_changed { RowLockMode::Delete } else { RowLockMode::Update })
+        self.with_whole_row(long_values, assignments, new, cx, |new| self.check_constraints(new, cx))
+    }
+
+    /// The mode in which a row of this writer's own table is locked in order to be deleted.
+    #[inline]
+    pub(super) fn lock_mode_for_deletion(&self) -> RowLockMode {
+        if self.triggers_before(TriggerEvent::Delete).is_some() { RowLockMode::Exclusive } else { RowLockMode::Delete }
     }
 
     /// The mode for an update whose new values are not known yet: ON CONFLICT DO UPDATE, or one with BEFORE triggers.
@@ -136,7 +159,7 @@ impl RowWriter {
                 } else {
                     OutOfLineValues::default()
                 };
-                TargetState::Unchanged(TargetRow { key, version, out_of_line, lock, member: None })
+                TargetState::Unchanged(TargetRow { key, version, out_of_line, lock, is_checked: false, member: None })
             }
             LockedRow::Changed(bytes) => {
                 let version = version_of(&bytes)?;
@@ -145,7 +168,7 @@ impl RowWriter {
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
                 row[decoders.len()] = access.locator(&key, version, has_out_of_line);
                 let out_of_line = access.codec().out_of_line(&bytes)?;
-                TargetState::Updated(TargetRow { key, version, out_of_line, lock, member: None })
+                TargetState::Updated(TargetRow { key, version, out_of_line, lock, is_checked: false, member: None })
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,

@@ -1,25 +1,32 @@
 //! Deferrable UNIQUE and PRIMARY KEY constraints, and EXCLUDE constraints. Their indexes accept any keys, which are checked when
-//! the statement or the transaction ends (`sql/session/src/transactions/deferred.rs`).
+//! the statement or the transaction ends (`sql/session/src/transactions/unique_checks.rs`).
 
 use alluvium_base::error::Result;
 use alluvium_base::store::WaitPolicy;
 use alluvium_types::Datum;
 
 use crate::Context;
+use crate::events::Event;
 use crate::table::{IndexAccess, TableAccess, WrittenKey};
 
 impl Context {
-    /// A row has been written; `old` is what it was before, if it was. Its keys are kept for the check, and reserved
-    /// against other writers. Only a constraint that is not deferrable waits for those here.
+    /// A row has been written; `old` is what it was before, if it was. Its primary key or its other keys are queued for the check, and
+    /// reserved against other writers. Only a constraint that is not deferrable waits for those here.
     #[inline]
-    pub(crate) fn note_unique(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
-        if access.deferrable().is_empty() { Ok(()) } else { self.note_keys(access, old, row) }
+    pub(crate) fn note_unique(
+        &self,
+        access: &TableAccess,
+        is_primary: bool,
+        old: Option<&[Datum]>,
+        row: &[Datum],
+    ) -> Result<()> {
+        if access.deferrable().is_empty() { Ok(()) } else { self.note_keys(access, is_primary, old, row) }
     }
 
     #[cold]
-    fn note_keys(&self, access: &TableAccess, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
-        for position in access.deferrable() {
-            let index = &access.indexes()[*position];
+    fn note_keys(&self, access: &TableAccess, is_primary: bool, old: Option<&[Datum]>, row: &[Datum]) -> Result<()> {
+        let indexes = access.deferrable().iter().map(|position| &access.indexes()[*position]);
+        for index in indexes.filter(|index| index.index().primary == is_primary) {
             if index.index().is_exclusion() {
                 index.require_period(access.table(), row)?;
                 self.note_excluded(index, old, Some(row))?;
@@ -39,9 +46,17 @@ impl Context {
                 }
             }
             let is_reserved = index.reserve_value(self.statement(), &key, WaitPolicy::Skip)?;
-            self.keep_unique(WrittenKey { index: index.index().oid, key: key.into(), is_reserved })?;
+            self.keep_unique(index, WrittenKey { index: index.index().oid, key: key.into(), is_reserved })?;
         }
         Ok(())
+    }
+
+    fn keep_unique(&self, index: &IndexAccess, key: WrittenKey) -> Result<()> {
+        if index.index().deferral.is_deferrable() {
+            self.events().log_mut().push(Event::Unique(key))
+        } else {
+            self.events().push_exclusion(key, self.exec())
+        }
     }
 
     /// A row has been deleted.
@@ -63,7 +78,7 @@ impl Context {
             let wait = if index.index().deferral.is_deferrable() { WaitPolicy::Skip } else { WaitPolicy::Block };
             let is_reserved = index.reserve_excluded(&values, self.statement(), self.eval(), wait)?;
             let key = index.excluded_key(&values)?.into();
-            self.keep_unique(WrittenKey { index: index.index().oid, key, is_reserved })?;
+            self.keep_unique(index, WrittenKey { index: index.index().oid, key, is_reserved })?;
         }
         // Values that stay are marked too, since the transaction may yet remove them.
         old.map_or(Ok(()), |values| index.mark_removed(&values, self.statement()))

@@ -129,11 +129,6 @@ pub(crate) struct RowPosition {
 }
 
 impl RowPosition {
-    /// A second reader at the same row.
-    pub(crate) fn fork(&self) -> Self {
-        Self { next: self.next, cursor: None }
-    }
-
     /// Replaces `out` by the next row; false when all rows there are have been read.
     #[inline]
     pub(crate) fn next(&mut self, buffer: &RowBuffer, out: &mut Row) -> Result<bool> {

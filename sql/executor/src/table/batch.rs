@@ -11,6 +11,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_storage::TreeId;
 use alluvium_storage::row::RowEncoder;
+use alluvium_storage::row::RowVersion;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
@@ -39,7 +40,9 @@ pub struct RowBatch {
     /// Whether it is flushed together with others, and not by itself when it is full.
     has_siblings: bool,
     encoder: RowEncoder,
+    /// The key and the version of the row that was added last.
     key: Vec<u8>,
+    version: RowVersion,
 }
 
 /// Entries of one tree, in the order of their rows: one for each row, or any number in an inverted index.
@@ -72,6 +75,7 @@ impl RowBatch {
             full_before: false,
             encoder: RowEncoder::new(),
             key: Vec::new(),
+            version: RowVersion::FROZEN,
         }
     }
 
@@ -99,6 +103,11 @@ impl RowBatch {
         if self.is_full() && !self.has_siblings { self.flush(context) } else { Ok(()) }
     }
 
+    /// The key and the version of the row that was added last.
+    pub fn last_row(&self) -> (&[u8], RowVersion) {
+        (&self.key, self.version)
+    }
+
     /// Whether it must be flushed before the next row.
     pub fn is_full(&self) -> bool {
         self.bytes.len() >= BATCH_BYTES
@@ -115,10 +124,10 @@ impl RowBatch {
         let key_start = bytes.len();
         bytes.extend_from_slice(&self.key);
         let key = key_start..bytes.len();
-        let version = self.access.new_version(context.eval)?;
+        self.version = self.access.new_version(context.eval)?;
         self.access.codec().encode(
             row,
-            version,
+            self.version,
             &OutOfLineValues::default(),
             &mut context,
             &mut self.encoder,

@@ -1,9 +1,8 @@
 //! Triggers of the table that a statement writes. The [`StatementRunner`](super::StatementRunner) calls their functions.
 //!
 //! BEFORE and INSTEAD OF triggers run at once, nested in the statement. They see the rows that it has written so far. AFTER triggers
-//! are queued with their rows, and run when the statement and its referential actions have finished.
+//! are queued with their rows as [events](crate::events).
 
-mod queue;
 mod system_columns;
 
 use std::sync::Arc;
@@ -14,10 +13,11 @@ use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
 use alluvium_planner::plan::PlannedTrigger;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row, RowType};
-pub use queue::{AfterTriggers, DeferredEvent, EventLog, TransitionTables};
 pub use system_columns::{RowLocators, SystemColumn};
 
 use super::{CompiledExpr, Context};
+use crate::events::{TransitionTables, Turn};
+use crate::row_writer::RowChange;
 use crate::table::BuiltInCalls;
 
 /// One call of a trigger function. Rows have no dropped columns.
@@ -44,8 +44,8 @@ pub struct TriggerCall<'a> {
 
 /// The compiled triggers of a [`ResultRelation`](alluvium_planner::plan::ResultRelation). Executions share them.
 pub(crate) struct Triggers {
-    table: Arc<Table>,
-    row_type: Arc<RowType>,
+    pub(crate) table: Arc<Table>,
+    pub(crate) row_type: Arc<RowType>,
     has_dropped_columns: bool,
     list: Vec<CompiledTrigger>,
 }
@@ -53,6 +53,7 @@ pub(crate) struct Triggers {
 struct CompiledTrigger {
     position: usize,
     event: TriggerEvent,
+    turn: Turn,
     condition: Option<CompiledExpr>,
     /// Those of the condition.
     calls: BuiltInCalls,
@@ -64,6 +65,7 @@ impl Triggers {
         let compiled = |(planned, condition): (&PlannedTrigger, _)| CompiledTrigger {
             position: planned.position,
             event: planned.event,
+            turn: Turn::of(&table.triggers[planned.position].name),
             condition,
             calls: BuiltInCalls::of(&planned.condition),
         };
@@ -79,14 +81,9 @@ impl Triggers {
         &self.table.triggers[trigger.position]
     }
 
-    /// The triggers for an event, with their places in the list, that do or do not fire after the change.
-    fn of(
-        &self,
-        event: TriggerEvent,
-        after: bool,
-        for_each_row: bool,
-    ) -> impl Iterator<Item = (usize, &CompiledTrigger)> {
-        self.list.iter().enumerate().filter(move |(_, trigger)| {
+    /// The triggers for an event that do or do not fire after the change.
+    fn of(&self, event: TriggerEvent, after: bool, for_each_row: bool) -> impl Iterator<Item = &CompiledTrigger> {
+        self.list.iter().filter(move |trigger| {
             let definition = self.definition(trigger);
             trigger.event == event
                 && (definition.timing == TriggerTiming::After) == after
@@ -157,7 +154,7 @@ impl Triggers {
         locators: &RowLocators,
         cx: &Context,
     ) -> Result<bool> {
-        for (_, trigger) in self.of(event, false, true) {
+        for trigger in self.of(event, false, true) {
             if !self.holds(trigger, old, new.as_deref(), cx)? {
                 continue;
             }
@@ -169,20 +166,16 @@ impl Triggers {
         Ok(true)
     }
 
-    /// Queues the AFTER triggers of a changed row, and adds it to the transition tables.
-    pub(super) fn after_row(
-        self: &Arc<Self>,
-        event: TriggerEvent,
-        old: Option<&[Datum]>,
-        new: Option<&[Datum]>,
-        locators: impl Fn() -> RowLocators,
-        cx: &Context,
-    ) -> Result<()> {
-        self.capture(event, old, new, cx)?;
-        for (at, trigger) in self.of(event, true, true) {
+    /// Queues those AFTER triggers of a changed row that have this turn.
+    pub(super) fn after_row(&self, change: &RowChange<'_>, turn: Turn, cx: &Context) -> Result<()> {
+        let event = change.event();
+        let old = change.old_values();
+        let new = change.new_values();
+        for trigger in self.of(event, true, true).filter(|trigger| trigger.turn == turn) {
             if self.holds(trigger, old, new, cx)? {
-                let values = old.into_iter().chain(new).flat_map(|row| self.live(row));
-                cx.after_triggers().push_row(self, at, locators().0.into_iter().chain(values), cx.exec())?;
+                let rows = old.into_iter().chain(new).flat_map(|row| self.live(row));
+                let values = change.locators().0.into_iter().chain(rows).collect();
+                cx.events().push_trigger(self, trigger.position, event, values, cx.exec())?;
             }
         }
         Ok(())
@@ -202,7 +195,7 @@ impl Triggers {
         let new = new.filter(|_| triggers().any(|trigger| trigger.new_table.is_some()));
         for (is_new, row) in [(false, old), (true, new)] {
             if let Some(row) = row {
-                cx.after_triggers().capture(self.table.oid, event, is_new, self.live(row).collect())?;
+                cx.events().capture(self, event, is_new, self.live(row).collect(), cx.exec())?;
             }
         }
         Ok(())
@@ -219,8 +212,8 @@ impl Triggers {
     /// Runs the BEFORE triggers of the statement. All parts of a statement and its referential actions count as one.
     pub(super) fn before_statement(&self, cx: &Context) -> Result<()> {
         for event in self.statement_events() {
-            let is_first = cx.after_triggers().begin(self.table.oid, event);
-            for (_, trigger) in self.of(event, false, false) {
+            let is_first = cx.events().begin(self, event, cx.exec());
+            for trigger in self.of(event, false, false) {
                 if is_first && self.holds(trigger, None, None, cx)? {
                     self.call(trigger, None, None, &RowLocators::default(), cx)?;
                 }
@@ -230,11 +223,11 @@ impl Triggers {
     }
 
     /// Queues the AFTER triggers of the statement.
-    pub(super) fn after_statement(self: &Arc<Self>, cx: &Context) -> Result<()> {
+    pub(super) fn after_statement(&self, cx: &Context) -> Result<()> {
         for event in self.statement_events().into_iter().rev() {
-            for (at, trigger) in self.of(event, true, false) {
+            for trigger in self.of(event, true, false) {
                 if self.holds(trigger, None, None, cx)? {
-                    cx.after_triggers().push_statement(self, at, cx.exec())?;
+                    cx.events().push_trigger(self, trigger.position, event, Row::new(), cx.exec())?;
                 }
             }
         }

@@ -10,20 +10,23 @@ use super::TriggerCall;
 
 /// For OLD and NEW, the row's key followed by its version. NULL for a row that is not stored, such as NEW before its write.
 #[derive(Default)]
-pub struct RowLocators(pub(super) [Datum; 2]);
+pub struct RowLocators(pub(crate) [Datum; 2]);
 
 /// The key and the version of a stored row.
 type Stored<'a> = (&'a [u8], RowVersion);
 
 impl RowLocators {
     pub(crate) fn new(old: Option<Stored<'_>>, new: Option<Stored<'_>>) -> Self {
-        let locator = |(key, version): Stored<'_>| {
-            let mut bytes = Vec::with_capacity(key.len() + RowVersion::BYTES);
-            bytes.extend_from_slice(key);
-            version.encode(&mut bytes);
-            Datum::Bytea(bytes.into())
-        };
-        Self([old, new].map(|row| row.map_or(Datum::Null, locator)))
+        Self([old, new].map(Self::of))
+    }
+
+    /// The locator of one row.
+    pub(crate) fn of(row: Option<Stored<'_>>) -> Datum {
+        let Some((key, version)) = row else { return Datum::Null };
+        let mut bytes = Vec::with_capacity(key.len() + RowVersion::BYTES);
+        bytes.extend_from_slice(key);
+        version.encode(&mut bytes);
+        Datum::Bytea(bytes.into())
     }
 }
 

@@ -15,7 +15,8 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{SavepointId, Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
-use alluvium_executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner, TriggerCall};
+use alluvium_executor::events::StatementEvents;
+use alluvium_executor::{ExecContext, Execution, Finished, StatementRunner, TriggerCall};
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_settings::Settings;
 use alluvium_types::functions::EvalContext;
@@ -87,13 +88,8 @@ impl StatementRunner for SessionContext {
         self.server.statement_plans()
     }
 
-    fn run_after_statement(self: Arc<Self>, mut keys: DeletedKeys) -> Result<()> {
-        let runner = Runner::of(self)?;
-        let mut triggers = keys.take_triggers();
-        if !keys.is_empty() {
-            runner.run_referential_actions(keys, &mut triggers)?;
-        }
-        triggers.map_or(Ok(()), |triggers| runner.run_after_triggers(*triggers))
+    fn run_after_statement(self: Arc<Self>, events: Box<StatementEvents>) -> Result<()> {
+        Runner::of(self)?.run_events(events)
     }
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         Runner::of(self)?.call_trigger(call)

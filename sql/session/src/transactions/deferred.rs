@@ -1,29 +1,29 @@
-//! Deferred constraints, checked at commit or by SET CONSTRAINTS … IMMEDIATE.
+//! Deferred constraints and triggers, which run at commit or by SET CONSTRAINTS … IMMEDIATE.
 //!
-//! A check is kept as the key that it is about, not as the row that raised it, and looks at the tables as they are when it is
-//! made. It takes its locks then, and not before. ROLLBACK TO SAVEPOINT forgets the checks that were added since, so that they wait for
-//! nothing. Deferred triggers are different, see [`DeferredTriggers`].
-
-use std::collections::BTreeSet;
-use std::sync::Arc;
+//! Their [events](alluvium_executor::events) are appended to one log, and run in its order. SET CONSTRAINTS can pick some constraints, but
+//! the events of one constraint stay in order. So a position for each constraint tells which events have run. ROLLBACK TO SAVEPOINT cuts
+//! back the log and the positions: an event that has run since the savepoint runs again, because its effects and locks are undone.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, OpenStatement, Statement, StatementMode};
-use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
-use alluvium_executor::table::{Exclusion, IndexAccess, RunContext, WrittenKey};
-use alluvium_executor::{DeletedKeys, KeysMark, TakenKey, Window};
+use alluvium_catalog::{Deferral, Oid};
+use alluvium_executor::TriggerCall;
+use alluvium_executor::events::{Event, EventLog, EventPosition, QueuedTrigger};
 use alluvium_syntax::ast::QualifiedName;
-use alluvium_types::DataType;
 
+use super::checks::{Checks, series_of};
+use crate::SessionContext;
 use crate::runner::Runner;
-use crate::security::identity::restricted;
-use crate::triggers::{DeferredTriggers, TriggerMark};
 
 /// Deferred constraints of the running transaction.
 #[derive(Default)]
 pub(crate) struct Deferred {
-    keys: Option<Box<DeletedKeys>>,
-    pub triggers: DeferredTriggers,
+    log: Option<Box<EventLog>>,
+    /// The number of events at the beginning of the log that have all run.
+    finished: usize,
+    /// [Series](series_of) with the number of the log's events that are done for them. The last entry of a series counts.
+    progress: Vec<(Oid, usize)>,
+    /// The number of entries of `progress` that a savepoint may return to. They do not change.
+    frozen: usize,
     /// Whether all constraints count as IMMEDIATE, whatever their mode.
     pub is_overridden: bool,
     /// The number of savepoints.
@@ -37,39 +37,63 @@ pub(crate) struct Deferred {
 pub(crate) struct DeferredMark {
     savepoints: usize,
     modes: usize,
-    keys: KeysMark,
-    triggers: TriggerMark,
+    events: usize,
+    finished: usize,
+    progress: usize,
+    frozen: usize,
 }
 
 impl Deferred {
-    /// Whether nothing waits to be checked.
+    /// Whether no event waits to be run.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_none() && self.triggers.is_empty()
+        self.finished == self.count()
+    }
+
+    fn count(&self) -> usize {
+        self.log.as_ref().map_or(0, |log| log.count())
     }
 
     pub fn savepoint(&mut self) -> DeferredMark {
         self.savepoints += 1;
-        let keys = self.keys.as_deref().map(DeletedKeys::mark).unwrap_or_default();
         DeferredMark {
             savepoints: self.savepoints - 1,
             modes: self.modes.len(),
-            keys,
-            triggers: self.triggers.savepoint(),
+            events: self.count(),
+            finished: self.finished,
+            progress: self.progress.len(),
+            frozen: std::mem::replace(&mut self.frozen, self.progress.len()),
         }
     }
 
     pub fn rollback_to(&mut self, mark: DeferredMark) {
         self.savepoints = mark.savepoints + 1;
         self.modes.truncate(mark.modes);
-        if let Some(keys) = &mut self.keys {
-            keys.truncate(mark.keys);
-        }
-        self.triggers.rollback_to(mark.triggers);
+        self.log.iter_mut().for_each(|log| log.truncate(mark.events));
+        self.finished = mark.finished;
+        self.progress.truncate(mark.progress);
+        self.frozen = mark.progress;
     }
 
     pub fn release(&mut self, mark: DeferredMark) {
         self.savepoints = mark.savepoints;
-        self.triggers.release(mark.triggers);
+        self.frozen = mark.frozen;
+    }
+
+    /// The event at a position, which moves on, and whether that event has yet to run.
+    fn next(&self, position: &mut EventPosition) -> Result<Option<(Event, bool)>> {
+        let Some(log) = &self.log else { return Ok(None) };
+        let Some(event) = log.next(position)? else { return Ok(None) };
+        let series = series_of(&event);
+        let done = self.progress.iter().rfind(|(known, _)| *known == series).map_or(0, |(_, done)| *done);
+        Ok(Some((event, done < position.count())))
+    }
+
+    /// Notes that a series is done with so many of the log's events.
+    fn advance(&mut self, series: Oid, done: usize) {
+        match self.progress[self.frozen..].iter_mut().rfind(|(known, _)| *known == series) {
+            Some(entry) => entry.1 = done,
+            None => self.progress.push((series, done)),
+        }
     }
 
     /// Whether a constraint waits for the commit.
@@ -85,206 +109,106 @@ impl Deferred {
     }
 }
 
+impl SessionContext {
+    /// Whether deferred triggers of a table have yet to fire.
+    pub(crate) fn has_deferred_triggers(&self, table: Oid) -> Result<bool> {
+        let deferred = self.deferred();
+        let mut position = EventPosition::after(deferred.finished);
+        while let Some((event, is_pending)) = deferred.next(&mut position)? {
+            self.interrupt.check()?;
+            if is_pending && matches!(event, Event::Trigger(queued) if queued.table == table) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
 impl Runner {
-    fn no_keys(&self) -> DeletedKeys {
-        let (limit_bytes, space) = self.context.work_space();
-        DeletedKeys::new(limit_bytes, &space)
-    }
-
-    /// Adds to the keys that wait for their constraints to be checked.
-    pub(crate) fn defer(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
-        // A check evaluates expressions of the table's owner.
-        self.context.require_unrestricted("fire deferred trigger")?;
-        self.defer_plain(add)
-    }
-
-    /// [`Runner::defer`] for keys whose check evaluates no expression.
-    fn defer_plain(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
+    /// Keeps an event for the commit or for SET CONSTRAINTS.
+    pub(super) fn defer(&self, event: Event) -> Result<()> {
         // The commit has work to do.
         self.context.note_work(true, false);
-        let keys = self.context.deferred().keys.take();
-        let mut keys = keys.unwrap_or_else(|| Box::new(self.no_keys()));
-        let added = add(&mut keys);
-        self.context.deferred().keys = Some(keys);
-        added
+        let (limit_bytes, space) = self.context.work_space();
+        let new = || Box::new(EventLog::new(limit_bytes, &space));
+        self.context.deferred().log.get_or_insert_with(new).push(event)
     }
 
-    /// Looks at the keys of deferrable unique constraints that a statement wrote, or keeps them.
-    pub(crate) fn settle_unique(&self, keys: &mut DeletedKeys) -> Result<()> {
-        let (mut at_once, mut undeferrable) = (self.no_keys(), None);
-        while let Some(key) = keys.next_unique()? {
-            let found = self.context.catalog()?.index_by_oid(key.index).and_then(|found| found.index);
-            let Some(found) = found else { continue };
-            if found.deferral.is_deferrable() && found.is_plain() && self.context.frames.is_apply() {
-                // The stream does not tell where the source's statements end.
-                self.defer_plain(|deferred| deferred.push_unique(key))?;
-            } else if !self.context.deferred().defers(found.constraint_oid, found.deferral) {
-                at_once.push_unique(key)?;
-            } else if self.context.frames.is_confined() {
-                undeferrable.get_or_insert_with(|| self.no_keys()).push_unique(key)?;
-            } else {
-                self.defer(|deferred| deferred.push_unique(key))?;
-            }
-        }
-        self.check_unique(&mut at_once, None)?;
-        // A security-restricted operation cannot defer. As in PostgreSQL, only a key with a conflict needs to.
-        let Some(mut keys) = undeferrable else { return Ok(()) };
-        self.check_unique(&mut keys, None).map(drop).map_err(|error| match error.state() {
-            SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION => restricted("fire deferred trigger"),
-            _ => error,
-        })
-    }
-
-    /// 23505 or 23P01 for the first key that two rows conflict on. Answers with the keys of other constraints than `only`.
-    fn check_unique(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
-        let (mut others, mut open, mut statement) = (self.no_keys(), None, None::<OpenStatement>);
-        let (mut exclusion, mut mode) = (None, StatementMode::Write);
-        let transaction = &self.transaction;
-        let mut window = Window::new(false);
-        loop {
-            if let Some(wanted) = window.advance(&*self.context.server.store)
-                && let Some(statement) = &statement
-            {
-                let coming = keys.coming_unique(wanted)?;
-                self.load_unique(statement, &coming, only)?;
-                window.cover(coming.len());
-            }
-            let Some(key) = keys.next_unique()? else { break };
-            let index = key.index;
-            let catalog = self.context.catalog()?;
-            let Some(found) = catalog.index_by_oid(index) else { continue };
-            let Some(definition) = &found.index else { continue };
-            if only.is_some_and(|only| !only.contains(&definition.constraint_oid)) {
-                others.push_unique(key)?;
-                continue;
-            }
-            // Only permanent tables need the wait for the commits of others.
-            if mode == StatementMode::Write && !found.table.tree.is_temporary() {
-                (mode, statement) = (StatementMode::WriteAtNewest, None);
-            }
-            let statement = match &statement {
-                Some(statement) => statement,
-                None => statement.insert(transaction.begin(mode)?),
-            };
-            let (work_mem_bytes, spill_space) = self.context.work_space();
-            let context = RunContext {
-                statement,
-                table: &found.table,
-                eval: &self.context.eval_context(),
-                work_mem_bytes,
-                spill_space: &spill_space,
-                on_entry: &|| Ok(()),
-            };
-            if definition.is_exclusion() {
-                let (constraint, eval) =
-                    match exclusion.take().filter(|(open, _): &(Exclusion, _)| open.index().index().oid == index) {
-                        Some(open) => open,
-                        None => {
-                            let eval = self.context.eval_context();
-                            (Exclusion::new(&found.table, definition, &eval)?, eval)
-                        }
-                    };
-                constraint.check_written(&context, &key, &eval)?;
-                exclusion = Some((constraint, eval));
-                continue;
-            }
-            if open.as_ref().is_none_or(|open: &IndexAccess| open.index().oid != index) {
-                open = Some(IndexAccess::new(&found.table, definition, &self.context.eval_context()));
-            }
-            open.as_ref().expect("made above").check_written(&context, &key)?;
-        }
-        Ok(others)
-    }
-
-    /// Loads the pages that [`Runner::check_unique`] will read for some keys.
-    fn load_unique(&self, statement: &Statement, keys: &[WrittenKey], only: Option<&[Oid]>) -> Result<()> {
-        let (catalog, eval) = (self.context.catalog()?, self.context.eval_context());
-        let (work_mem_bytes, spill_space) = self.context.work_space();
-        let mut ends = KeyBatch::default();
-        for index in keys.iter().map(|key| key.index).collect::<BTreeSet<_>>() {
-            let Some(found) = catalog.index_by_oid(index) else { continue };
-            let Some(definition) = &found.index else { continue };
-            if only.is_some_and(|only| !only.contains(&definition.constraint_oid)) {
-                continue;
-            }
-            let keys = keys.iter().filter(|key| key.index == index).map(|key| &key.key[..]);
-            if !definition.is_exclusion() {
-                keys.for_each(|key| ends.push(definition.tree(), key));
-                continue;
-            }
-            let context = RunContext {
-                statement,
-                table: &found.table,
-                eval: &eval,
-                work_mem_bytes,
-                spill_space: &spill_space,
-                on_entry: &|| Ok(()),
-            };
-            let batch_pages = self.context.server.store.batch_pages();
-            Exclusion::new(&found.table, definition, &eval)?.load_written(&context, keys, batch_pages)?;
-        }
-        statement.load(&ends)
-    }
-
-    /// Fires and checks what was deferred, of some constraints or of all: 23503 for the first key that does not hold.
+    /// Runs the deferred events of some constraints or of all, including those that their triggers defer in turn.
     pub(crate) fn check_deferred(&self, only: Option<&[Oid]>) -> Result<()> {
-        // Triggers come first, because they may defer more checks.
-        self.fire_deferred_triggers(only)?;
-        let Some(mut keys) = self.context.deferred().keys.take() else { return Ok(()) };
-        let checked = self.check_keys(&mut keys, only);
-        let mut deferred = self.context.deferred();
-        // A return to a savepoint may take back what has made a check hold, or follow one that failed: it is made again.
-        if deferred.savepoints > 0 {
-            keys.rewind();
-            deferred.keys = Some(keys);
-            return checked.map(drop);
-        }
-        deferred.keys = Some(Box::new(checked?));
-        Ok(())
-    }
-
-    /// Returns the keys of other constraints than `only`.
-    fn check_keys(&self, keys: &mut DeletedKeys, only: Option<&[Oid]>) -> Result<DeletedKeys> {
-        let eval = self.context.eval_context();
-        let (mut others, mut first) = (self.check_unique(keys, only)?, true);
-        let mut window = Window::new(false);
+        let mut checks = Checks::new(self);
+        checks.note_other_statements();
+        let mut position = EventPosition::after(self.context.deferred().finished);
+        let mut round_end = 0;
+        let mut has_left_event = false;
         loop {
-            keys.read_ahead(&mut window, &self.transaction, &*self.context.server.store, &eval)?;
-            let Some(key) = keys.next_key()? else { break };
-            if only.is_some_and(|only| !only.contains(&key.constraint.constraint().oid)) {
-                others.push(key)?;
-            } else if let Some(key) = self.key_as_of_now(key)? {
-                self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, &mut None)?;
-                first &= key.is_new_reference || key.constraint.child().tree.is_temporary();
+            self.context.interrupt.check()?;
+            if position.count() >= round_end {
+                round_end = self.context.deferred().count();
+                checks.begin_round();
+            }
+            checks.read_ahead(|count| {
+                self.context.deferred().log.as_ref().map_or(Ok(Vec::new()), |log| log.coming(&position, count))
+            })?;
+            let next = self.context.deferred().next(&mut position)?;
+            let Some((event, is_pending)) = next else { return Ok(()) };
+            let is_due = is_pending && only.map_or(Ok(true), |only| self.belongs_to(&event, only))?;
+            has_left_event |= is_pending && !is_due;
+            // The event counts as done before it runs, because a trigger may itself run SET CONSTRAINTS.
+            let mut deferred = self.context.deferred();
+            if !has_left_event {
+                deferred.finished = deferred.finished.max(position.count());
+            }
+            if !is_due {
+                continue;
+            }
+            deferred.advance(series_of(&event), position.count());
+            drop(deferred);
+            match event {
+                Event::Reference(reference) => checks.check_reference(&reference)?,
+                Event::RemovedKey(key) => checks.act(key, &mut None)?,
+                Event::Unique(key) => checks.check_unique(&key)?,
+                Event::Trigger(queued) => {
+                    checks.note_other_statements();
+                    self.fire_deferred(&queued)?;
+                }
             }
         }
-        Ok(others)
     }
 
-    /// The key with its constraint as it is now; `None`: that has been dropped, or validated for all rows.
-    fn key_as_of_now(&self, key: TakenKey) -> Result<Option<TakenKey>> {
+    /// Whether an event is that of one of these constraints.
+    fn belongs_to(&self, event: &Event, constraints: &[Oid]) -> Result<bool> {
         let catalog = self.context.catalog()?;
-        let known = key.constraint.constraint();
-        let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
-        let Some(constraint) = child.foreign_keys.iter().find(|found| found.oid == known.oid) else { return Ok(None) };
-        let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
-        // Every row that was written under a deferred constraint comes here, and its tables have seldom changed.
-        if key.is_new_reference
-            && Arc::ptr_eq(child, key.constraint.child())
-            && Arc::ptr_eq(parent, key.constraint.parent())
-        {
-            return Ok(Some(key));
-        }
-        let constraint =
-            alluvium_executor::table::ForeignKeyAccess::new(constraint, child, parent, &self.context.eval_context())?;
-        // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
-        let is_text =
-            |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
-        let converted = |(old, new): (DataType, DataType)| !(old.same_type(new) || is_text(old) && is_text(new));
-        if key.constraint.parent_types().zip(constraint.parent_types()).any(converted) {
-            return Ok(None);
-        }
-        Ok(Some(TakenKey { constraint: constraint.into(), ..key }))
+        let constraint = match event {
+            Event::Reference(_) | Event::RemovedKey(_) => Some(series_of(event)),
+            Event::Unique(key) => catalog.index_by_oid(key.index).and_then(|found| Some(found.index?.constraint_oid)),
+            Event::Trigger(queued) => {
+                let mut triggers = catalog.table(queued.table).into_iter().flat_map(|table| &table.triggers);
+                triggers.find(|known| known.oid == queued.trigger).and_then(|trigger| Some(trigger.constraint?.oid))
+            }
+        };
+        Ok(constraint.is_some_and(|constraint| constraints.contains(&constraint)))
+    }
+
+    fn fire_deferred(&self, queued: &QueuedTrigger) -> Result<()> {
+        // The events of a dropped trigger are void.
+        let catalog = self.context.catalog()?;
+        let Some(table) = catalog.table(queued.table) else { return Ok(()) };
+        let Some(trigger) = table.triggers.iter().find(|known| known.oid == queued.trigger) else { return Ok(()) };
+        let (locators, old, new) = queued.rows()?;
+        let call = TriggerCall {
+            table,
+            row_type: &table.row_type(),
+            trigger,
+            event: queued.change,
+            old,
+            new,
+            locators: &locators,
+            transition: None,
+            eval: &self.context.eval_context(),
+            statement: None,
+        };
+        self.call_trigger(&call).map(drop)
     }
 
     /// SET CONSTRAINTS; without names, of all.

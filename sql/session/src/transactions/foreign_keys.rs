@@ -1,7 +1,7 @@
 //! Referential actions: the effect of a deleted or changed key on the rows that refer to it.
 //!
 //! As in Postgres, each action is a statement of its own. It sees every commit so far, and privileges are not checked.
-//! Actions run after the statement that removed the keys, in the order in which the keys were removed; the actions that
+//! Actions run after the statement that removed the keys, in the order of its [events](alluvium_executor::events); the events that
 //! they cause come last. An error of an action is an error of the first statement.
 //!
 //! No other transaction can have added a reference meanwhile. Its check locks the referenced row (`table::foreign_key`), and this
@@ -12,8 +12,9 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, ForeignKeyAction, Oid, collation};
+use alluvium_executor::Execution;
+use alluvium_executor::events::{StatementEvents, TakenKey};
 use alluvium_executor::table::{ForeignKeyAccess, KeyPlace, RunContext};
-use alluvium_executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
 use alluvium_types::cast::cast;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::range::Ranges;
@@ -23,77 +24,37 @@ use alluvium_types::{BaseType, DataType, Datum, Row};
 use crate::monitoring::timing::NestedTiming;
 use crate::runner::{Frame, Runner};
 
-impl Runner {
-    /// Does what foreign keys ask for. The statement that took the keys has written all its rows. The actions add
-    /// to its `triggers`.
-    pub(crate) fn run_referential_actions(
-        &self,
-        mut taken: DeletedKeys,
-        triggers: &mut Option<Box<AfterTriggers>>,
-    ) -> Result<()> {
-        let transaction = &self.transaction;
-        let eval = self.context.eval_context();
-        loop {
-            self.settle_unique(&mut taken)?;
-            let mut next: Option<DeletedKeys> = None;
-            let (mut first, mut window) = (true, Window::new(false));
-            loop {
-                taken.read_ahead(&mut window, transaction, &*self.context.server.store, &eval)?;
-                let Some(key) = taken.next_key()? else { break };
-                transaction.interrupt().check()?;
-                let constraint = key.constraint.constraint();
-                let action = match &key.new {
-                    _ if key.is_new_reference => ForeignKeyAction::NoAction,
-                    Some(_) => constraint.on_update,
-                    None => constraint.on_delete,
-                };
-                if action == ForeignKeyAction::NoAction
-                    && self.context.deferred().defers(constraint.oid, constraint.deferral)
-                {
-                    self.defer(|deferred| deferred.push(key))?;
-                    continue;
-                }
-                let more = self.follow_key(&key, action, first, &eval, triggers)?;
-                if action == ForeignKeyAction::SetDefault {
-                    // Rows that had the default before have it still, and the default may be the key that is gone.
-                    self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, triggers)?;
-                }
-                if let Some(more) = more {
-                    match &mut next {
-                        Some(next) => next.append(more)?,
-                        None => next = Some(more),
-                    }
-                }
-                first &= key.is_new_reference || key.constraint.child().tree.is_temporary();
-            }
-            match next {
-                Some(next) => taken = next,
-                None => return Ok(()),
-            }
-        }
-    }
+/// The state that consecutive actions share.
+#[derive(Default)]
+pub(super) struct ActionState {
+    /// Whether one of them has waited for all commits so far. A commit that was made while a key was awaited may not be durable yet.
+    pub(super) has_seen_newest: bool,
+    /// The queue to which they add their events.
+    pub(super) events: Option<Box<StatementEvents>>,
+}
 
-    /// Does what one key asks for. `newest`: what was committed while the key was waited for may not be durable yet.
-    pub(crate) fn follow_key(
+impl Runner {
+    /// Takes an action for a removed key. For the key of a new reference, 23503 if it is missing and a row refers to it.
+    pub(super) fn follow_key(
         &self,
         key: &TakenKey,
         action: ForeignKeyAction,
-        newest: bool,
         eval: &Arc<EvalContext>,
-        triggers: &mut Option<Box<AfterTriggers>>,
-    ) -> Result<Option<DeletedKeys>> {
-        let Some((mut old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(None) };
+        state: &mut ActionState,
+    ) -> Result<()> {
+        let Some((mut old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(()) };
         if key.constraint.constraint().has_period {
             for period in self.lacking_periods(key, eval)? {
                 *old.last_mut().expect("a key has columns") = period;
-                self.act_on_referring(key, action, (old.clone(), types.clone()), true, eval, triggers)?;
+                state.has_seen_newest = false;
+                self.act_on_referring(key, action, (old.clone(), types.clone()), eval, state)?;
             }
-            return Ok(None);
+            return Ok(());
         }
-        if action == ForeignKeyAction::NoAction && self.has_row(key)? {
-            return Ok(None);
+        if action == ForeignKeyAction::NoAction && !key.is_new_reference && self.has_row(key, eval)? {
+            return Ok(());
         }
-        self.act_on_referring(key, action, (old, types), newest, eval, triggers)
+        self.act_on_referring(key, action, (old, types), eval, state)
     }
 
     /// The periods that no referencing row may overlap, of a removed key. For that of a new reference, its own unless it is covered now.
@@ -120,14 +81,13 @@ impl Runner {
         key: &TakenKey,
         action: ForeignKeyAction,
         (old, types): (Vec<Datum>, Vec<DataType>),
-        newest: bool,
         eval: &Arc<EvalContext>,
-        triggers: &mut Option<Box<AfterTriggers>>,
-    ) -> Result<Option<DeletedKeys>> {
+        state: &mut ActionState,
+    ) -> Result<()> {
         let constraint = key.constraint.constraint();
         // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
         let catalog = self.context.catalog()?;
-        let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
+        let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(()) };
         // Children do not inherit a foreign key; partitions do.
         let only = if catalog.is_parent(child) && !child.is_partitioned() { "ONLY " } else { "" };
         let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
@@ -144,7 +104,8 @@ impl Runner {
         let transaction = &self.transaction;
         let plan = self.locked_plan(&prepared, &values)?;
         // REPEATABLE READ would return to the snapshot of the transaction.
-        let newest = newest || !transaction.options().isolation.is_by_statement();
+        let newest = !state.has_seen_newest || !transaction.options().isolation.is_by_statement();
+        state.has_seen_newest |= !child.tree.is_temporary();
         let statement =
             transaction.begin(if newest { StatementMode::at_newest_of(child.tree) } else { StatementMode::Write })?;
         // The search for rows that refer to a missing key can find only the transaction's own.
@@ -154,32 +115,29 @@ impl Runner {
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let mut timing = NestedTiming::new(&self.context, || prepared.shaped().clone());
-        let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
+        if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
             if NestedTiming::measure(&mut timing, || execution.next(&mut Row::new()))? {
                 if key.is_new_reference
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?
                 {
-                    self.place(key, &bytes)?.check_concurrent_removal(&**transaction)?;
+                    self.place(key, &bytes, eval)?.check_concurrent_removal(&**transaction)?;
                 }
                 return Err(match missing {
                     Some(values) => key.constraint.missing_key(&values, eval),
                     None => key.constraint.still_referenced(&key.old, eval),
                 });
             }
-            None
         } else {
             // The table's defaults and checks run with the rights of its owner.
             let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
-            execution.continue_triggers(triggers.take());
+            execution.continue_events(state.events.take().expect("an action that writes is not deferred"));
             let run = || self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()));
             let rows = NestedTiming::measure(&mut timing, run)?;
             timing.iter_mut().for_each(|timing| timing.call.rows = rows);
-            let mut taken = execution.into_deleted_keys();
-            *triggers = taken.as_mut().and_then(DeletedKeys::take_triggers);
-            taken
-        };
+            state.events = execution.into_events();
+        }
         statement.finish();
-        Ok(taken)
+        Ok(())
     }
 
     /// Locks a referenced table or partition, and returns the catalog to read it by.
@@ -193,16 +151,16 @@ impl Runner {
     }
 
     /// The place of a key with these bytes.
-    fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8]) -> Result<KeyPlace<'a>> {
+    pub(super) fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8], eval: &EvalContext) -> Result<KeyPlace<'a>> {
         let open = |table| self.open_referenced(table);
-        key.constraint.place(bytes, || Some(key.old.clone()), open, &self.context.eval_context())
+        key.constraint.place(bytes, || Some(key.old.clone()), open, eval)
     }
 
     /// Whether a row has the key now. That row is locked.
-    fn has_row(&self, key: &TakenKey) -> Result<bool> {
+    fn has_row(&self, key: &TakenKey, eval: &EvalContext) -> Result<bool> {
         let transaction = &self.transaction;
         match key.constraint.key_of_values(&key.old)? {
-            Some(bytes) => self.place(key, &bytes)?.lock_later(&**transaction),
+            Some(bytes) => self.place(key, &bytes, eval)?.lock_later(transaction),
             None => Ok(false),
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod advisory;
 pub(crate) mod block;
+mod checks;
 pub(crate) mod deferred;
 mod dependencies;
 pub(crate) mod foreign_keys;
@@ -11,3 +12,4 @@ mod messages;
 pub(crate) mod recovery;
 pub(crate) mod snapshots;
 pub(crate) mod transaction_numbers;
+mod unique_checks;

@@ -1,18 +1,17 @@
 //! Calls of trigger functions, and the session's state while one runs.
 
 mod builtin;
-mod deferred;
 mod event;
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{BuiltinTrigger, Oid};
-use alluvium_executor::{AfterTriggers, TransitionTables, TriggerCall};
+use alluvium_executor::TriggerCall;
+use alluvium_executor::events::TransitionTables;
 use alluvium_types::Row;
 use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::system::information::TransitionTable;
-pub(crate) use deferred::{DeferredTriggers, TriggerMark};
 pub(crate) use event::RunningEvent;
 
 use crate::SessionContext;
@@ -57,18 +56,6 @@ impl Runner {
         let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None };
         let _frame = self.context.enter(FrameKind::Trigger(running));
         run()
-    }
-
-    /// Fires the AFTER triggers of a statement that has finished, or defers them.
-    pub(crate) fn run_after_triggers(&self, queue: AfterTriggers) -> Result<()> {
-        // The queued rows have the columns that their tables have now.
-        let _in_use = self.context.use_tables(queue.tables());
-        queue.run(&mut |call| match call.trigger.constraint {
-            Some(constraint) if self.context.deferred().defers(constraint.oid, constraint.deferral) => {
-                self.defer_trigger(call)
-            }
-            _ => self.call_trigger(call).map(drop),
-        })
     }
 }
 

@@ -111,7 +111,14 @@ impl Arbiters<'_> {
             let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
             access.codec().decode_all(&bytes, statement, existing)?;
             let out_of_line = access.codec().out_of_line(&bytes)?;
-            return Ok(Some(TargetRow { key, version: version_of(&bytes)?, out_of_line, lock, member: None }));
+            return Ok(Some(TargetRow {
+                key,
+                version: version_of(&bytes)?,
+                out_of_line,
+                lock,
+                is_checked: false,
+                member: None,
+            }));
         }
         Ok(None)
     }

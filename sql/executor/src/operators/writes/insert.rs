@@ -150,7 +150,8 @@ impl ConflictAction {
         if let Some((member, _)) = routed {
             let values = std::mem::replace(&mut both, vec![Datum::Null; writer.access().table().columns.len()]);
             member.export(&values, &mut both);
-            target.member = Some(Box::new(MemberRow { member: member.clone(), values, may_move: false }));
+            target.member =
+                Some(Box::new(MemberRow { member: member.clone(), values, checked_update: None, may_move: false }));
         }
         let width = both.len();
         both.extend_from_slice(&proposed[..width]);

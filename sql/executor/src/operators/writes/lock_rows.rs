@@ -5,7 +5,6 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_planner::plan::Recheck;
-use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::split_member_locator;
 use alluvium_types::{Datum, Row};
 
@@ -79,7 +78,6 @@ impl LockRowsCode {
             let (target, locator) =
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
             let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;
-            let awaited = self.awaited_version(target, &key, cx)?;
             let locked = cx.statement().follow_row(target.access.tree(), &mut key, seen.origin, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
@@ -89,12 +87,11 @@ impl LockRowsCode {
                     let reader = target.access.codec().reader(&bytes)?;
                     decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
                     let version = version_of(&bytes)?;
-                    // Only the keys are locked, so the version of the snapshot is as good as any with the same keys. But as in
-                    // PostgreSQL, any update under the awaited lock counts as a change of the keys.
+                    // Only the keys are locked, so the version of the snapshot is as good as any with the same keys.
                     if target.mode == RowLockMode::KeyShare
-                        && awaited.is_none_or(|awaited| awaited == version)
                         && version.origin == seen.origin
                         && target.have_same_keys(&row[target.columns_at..], &latest)
+                        && !cx.statement().has_key_update(target.access.tree(), &key)?
                     {
                         continue;
                     }
@@ -111,24 +108,6 @@ impl LockRowsCode {
             }
         }
         if changed { passes_recheck(&self.recheck, row, cx) } else { Ok(true) }
-    }
-
-    /// For FOR KEY SHARE: the newest committed version of a row, if its lock will have to be waited for.
-    fn awaited_version(&self, target: &LockTargetCode, key: &[u8], cx: &Context) -> Result<Option<RowVersion>> {
-        if target.mode != RowLockMode::KeyShare || self.wait != WaitPolicy::Block {
-            return Ok(None);
-        }
-        let statement = cx.statement();
-        let tree = target.access.tree();
-        let mut is_free = true;
-        statement.keep_locks_if(&mut || {
-            is_free = statement.lock_referenced(tree, key, WaitPolicy::Skip)?;
-            Ok(false)
-        })?;
-        if is_free {
-            return Ok(None);
-        }
-        statement.get_latest(tree, key)?.as_deref().map(version_of).transpose()
     }
 
     #[cold]

@@ -172,7 +172,7 @@ impl MergeCode {
         let Some(action) = self.change(output, row, cx)? else { return Ok(Matched::Left) };
         let writer = output.writer;
         let intent = match action {
-            MergeActionCode::Update(assignments) => Intent::Update(assignments, &output.new),
+            MergeActionCode::Update(assignments) => Intent::Update(assignments, &mut output.new),
             _ => Intent::Delete,
         };
         match writer.lock(&self.decoders, row, intent, cx)? {

@@ -29,7 +29,7 @@ impl Command for UpdateCode {
         while input.next(cx, &mut row)? {
             cx.poll()?;
             writer.assign(&row, &self.assignments, &mut new, cx)?;
-            let target = match writer.lock(&self.decoders, &mut row, Intent::Update(&self.assignments, &new), cx)? {
+            let target = match writer.lock(&self.decoders, &mut row, Intent::Update(&self.assignments, &mut new), cx)? {
                 TargetState::Unchanged(target) => target,
                 TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => {
                     writer.assign(&row, &self.assignments, &mut new, cx)?;

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange, RowLockMode, Statement, WaitPolicy};
+use alluvium_base::store::{KeyBatch, KeyRange};
 use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
@@ -19,7 +19,6 @@ use alluvium_types::cast::cast;
 use alluvium_types::codec::key_is_exact;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row, text};
-use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 pub use period::PeriodReference;
@@ -29,7 +28,6 @@ use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
 use super::exclusion::Exclusion;
 use super::index::{Entry, IndexAccess};
-use super::version_of;
 
 /// A FOREIGN KEY between two tables as they are now.
 #[derive(Debug)]
@@ -351,21 +349,6 @@ impl ForeignKeyAccess {
         let part = Arc::new(Self::new(&constraint, &self.child, partition, eval)?);
         self.parts.lock().insert(partition.oid, part.clone());
         Ok(part)
-    }
-
-    /// For a key that a referenced partition lacks: 40001 if a commit has moved its row out since the statement began.
-    #[cold]
-    pub(crate) fn check_concurrent_move(&self, statement: &Statement, key: &[u8]) -> Result<()> {
-        let is_leaf = self.parent().is_partition() && !self.parent().is_partitioned();
-        if !is_leaf || self.period.is_some() || !statement.options().isolation.is_by_statement() {
-            return Ok(());
-        }
-        let Some(entry) = statement.get(self.parent.unique_tree(self.key), key)? else { return Ok(()) };
-        let mut row_key = Bytes::copy_from_slice(self.parent.row_key_of(self.key, key, &entry)?);
-        let tree = self.parent.tree();
-        let Some(row) = statement.get(tree, &row_key)? else { return Ok(()) };
-        let origin = version_of(&row)?.origin;
-        statement.follow_row(tree, &mut row_key, origin, RowLockMode::KeyShare, WaitPolicy::Skip).map(drop)
     }
 
     /// 23503 for a row of the referencing table.

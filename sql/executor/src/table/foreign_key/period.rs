@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{StatementMode, WaitPolicy};
+use alluvium_base::store::{RowLockMode, StatementMode, WaitPolicy};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_storage::TreeId;
 use alluvium_types::range::Ranges;
@@ -86,7 +86,7 @@ impl PeriodReference<'_> {
             let newest = context.statement.transaction().begin(StatementMode::at_newest_of(self.root.parent().tree))?;
             let gaps = self.gaps(&RunContext { statement: &newest, ..*context }, &mut |tree, row_key| {
                 if locked.insert(row_key.to_vec()) {
-                    newest.lock_referenced(tree, row_key, WaitPolicy::Block)?;
+                    newest.lock_name(tree, row_key, RowLockMode::KeyShare, WaitPolicy::Block)?;
                 }
                 Ok(())
             })?;

@@ -1,15 +1,17 @@
 //! [`KeyPlace`]: the search for a referenced key, and the lock on the row that has it.
 //!
-//! The newest state of the key decides. Under REPEATABLE READ the snapshot must have the key, too. A key that only an uncommitted row
+//! The newest state of the key decides. Under REPEATABLE READ the snapshot must have the key too, in a row whose
+//! keys no commit has updated since. A key that only an uncommitted row
 //! has is not found, and is not waited for.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, Statement, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyBatch, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_storage::TreeId;
+use bytes::Bytes;
 
 use super::concurrent_update;
 use crate::table::{TableAccess, UniqueKey, version_of};
@@ -44,13 +46,14 @@ impl<'a> KeyPlace<'a> {
     pub(crate) fn lock(&self, cx: &crate::Context) -> Result<Option<AccessPath>> {
         let Some(place) = &self.0 else { return Ok(None) };
         let path = place.table.unique_path(place.unique);
-        let is_found = cx.tally.in_key(path, place.unique == UniqueKey::Primary, || place.lock(&**cx.statement()))?;
+        let is_found =
+            cx.tally.in_key(path, place.unique == UniqueKey::Primary, || place.lock(cx.statement().transaction()))?;
         cx.tally.count_lookup(path, is_found);
         Ok(is_found.then_some(path))
     }
 
     /// Locks the row that has the key, as a search that follows an execution. Returns whether there is one.
-    pub fn lock_later(&self, transaction: &dyn Transaction) -> Result<bool> {
+    pub fn lock_later(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
         let Some(place) = &self.0 else { return Ok(false) };
         let mut meter = Meter::of_scan(transaction.interrupt(), place.table.unique_path(place.unique));
         let search = || place.lock(transaction);
@@ -59,6 +62,14 @@ impl<'a> KeyPlace<'a> {
         meter.counters[Counter::Returned] = is_found.into();
         meter.counters[Counter::Fetched] = is_found.into();
         Ok(is_found)
+    }
+
+    /// Counts a search that is left out, because an earlier one has locked the row. PostgreSQL's statistics count one for each reference.
+    pub fn count_repeated_search(&self, transaction: &dyn Transaction) {
+        let Some(place) = &self.0 else { return };
+        let mut meter = Meter::of_scan(transaction.interrupt(), place.table.unique_path(place.unique));
+        meter.counters[Counter::Returned] = 1;
+        meter.counters[Counter::Fetched] = 1;
     }
 
     /// For a key that was not found: 40001 if the snapshot of a REPEATABLE READ transaction still has it.
@@ -78,7 +89,7 @@ impl Place<'_> {
     }
 
     /// Locks the row that has the key, and returns whether there is one. If there is none, nothing stays locked.
-    fn lock(&self, transaction: &dyn Transaction) -> Result<bool> {
+    fn lock(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
         // The snapshot comes first: SERIALIZABLE records the absence of a key there.
         if transaction.snapshot_has(self.tree(), &self.key)? == Some(false) {
             return Ok(false);
@@ -96,7 +107,7 @@ impl Place<'_> {
             let is_locked = transaction.keep_locks_if(&mut || {
                 if !transaction.lock_referenced(rows, row_key, WaitPolicy::Skip)? {
                     awaited_origin = awaited_origin.or(origin_at(row_key)?);
-                    transaction.lock_referenced(rows, row_key, WaitPolicy::Block)?;
+                    self.wait_for_row(transaction, row_key)?;
                 }
                 let Some(now) = transaction.get_latest(self.tree(), &self.key)? else { return Ok(false) };
                 let holder = self.table.row_key_of(self.unique, &self.key, &now)?;
@@ -109,5 +120,20 @@ impl Place<'_> {
             transaction.interrupt().check()?;
         }
         Ok(false)
+    }
+
+    /// Waits for the lock of a row that another transaction holds. 40001 if that one moves the row to another partition.
+    fn wait_for_row(&self, transaction: &Arc<dyn Transaction>, row_key: &[u8]) -> Result<()> {
+        let rows = self.table.tree();
+        // Only a snapshot from before the wait can tell a move from a deletion.
+        let may_move = self.table.table().is_partition() && transaction.options().isolation.is_by_statement();
+        let before = may_move.then(|| transaction.begin_query()).transpose()?;
+        let row = before.as_ref().map(|before| before.get(rows, row_key)).transpose()?.flatten();
+        transaction.lock_referenced(rows, row_key, WaitPolicy::Block)?;
+        if let Some((before, row)) = before.as_ref().zip(row) {
+            let mut key = Bytes::copy_from_slice(row_key);
+            before.follow_row(rows, &mut key, version_of(&row)?.origin, RowLockMode::KeyShare, WaitPolicy::Skip)?;
+        }
+        Ok(())
     }
 }

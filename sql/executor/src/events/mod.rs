@@ -1,0 +1,103 @@
+//! Events: the work that a written row leaves for the end of its statement or of its transaction.
+//!
+//! An event is the check of a reference, the action for a removed key, the check of a deferrable unique key, or an AFTER trigger.
+//! PostgreSQL implements all four as triggers. Their order decides which locks are taken first and which error is raised, so it is the
+//! same here:
+//!
+//! - The events of a statement are in the order of its rows. Those of one row are in the order of their triggers' names ([`Turn`]).
+//! - A referential action adds its events to the end of its statement's queue ([`StatementEvents`]).
+//! - Deferred events move to the transaction's [`EventLog`] in that order.
+//!
+//! The executor records the events, and the [`StatementRunner`](crate::StatementRunner) runs them. A statement that has nothing but
+//! references to check does that by itself (`sql/executor/src/row_writer/references.rs`).
+
+mod checks;
+mod log;
+mod statement;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{Oid, TriggerEvent};
+use alluvium_types::{Datum, Row};
+pub use checks::{Reference, ReferringRow, TakenKey, load_for_checks};
+pub use log::{EventLog, EventPosition};
+pub use statement::{StatementEvents, TransitionTables};
+
+use crate::RowLocators;
+use crate::table::WrittenKey;
+
+/// See the module.
+pub enum Event {
+    /// A written row refers to a key, which must exist.
+    Reference(Reference),
+    /// A key that rows may refer to has been deleted or changed.
+    RemovedKey(TakenKey),
+    /// A row has a key that no other row may have.
+    Unique(WrittenKey),
+    /// An AFTER trigger is to fire.
+    Trigger(QueuedTrigger),
+}
+
+/// An AFTER trigger with copies of its rows.
+pub struct QueuedTrigger {
+    /// The OID of the trigger's table.
+    pub table: Oid,
+    /// The OID of the trigger.
+    pub trigger: Oid,
+    /// The change that fires it.
+    pub change: TriggerEvent,
+    /// The number of its group in [`StatementEvents`].
+    group: u32,
+    /// The two locators, then OLD and NEW. A statement trigger has none of them.
+    values: Row,
+}
+
+/// The locators, OLD and NEW of a trigger.
+pub type TriggerRows<'a> = (RowLocators, Option<&'a [Datum]>, Option<&'a [Datum]>);
+
+impl QueuedTrigger {
+    /// The locators, OLD and NEW.
+    pub fn rows(&self) -> Result<TriggerRows<'_>> {
+        if self.values.is_empty() {
+            return Ok(TriggerRows::default());
+        }
+        let (locators, values) = self.values.split_first_chunk::<2>().ok_or_else(damaged)?;
+        let (old, new) = match self.change {
+            TriggerEvent::Insert => (None, Some(values)),
+            TriggerEvent::Delete => (Some(values), None),
+            TriggerEvent::Update => (Some(&values[..values.len() / 2]), Some(&values[values.len() / 2..])),
+            TriggerEvent::Truncate => (None, None),
+        };
+        Ok((RowLocators(locators.clone()), old, new))
+    }
+}
+
+/// The place of a row trigger among the checks of its row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    BeforePrimaryKey,
+    BeforeRemovedKeys,
+    BeforeReferences,
+    BeforeUniqueKeys,
+    Last,
+}
+
+impl Turn {
+    /// All turns, in their order.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::BeforePrimaryKey, Self::BeforeRemovedKeys, Self::BeforeReferences, Self::BeforeUniqueKeys, Self::Last];
+
+    /// The turn of a trigger, which follows from the names of the triggers that make these checks in PostgreSQL.
+    pub(crate) fn of(trigger_name: &str) -> Self {
+        let checks = [
+            ("PK_ConstraintTrigger_", Self::BeforePrimaryKey),
+            ("RI_ConstraintTrigger_a_", Self::BeforeRemovedKeys),
+            ("RI_ConstraintTrigger_c_", Self::BeforeReferences),
+            ("Unique_ConstraintTrigger_", Self::BeforeUniqueKeys),
+        ];
+        checks.into_iter().find(|(name, _)| trigger_name <= *name).map_or(Self::Last, |(_, turn)| turn)
+    }
+}
+
+fn damaged() -> SqlError {
+    SqlError::internal("a queued event is damaged")
+}
