@@ -51,3 +51,13 @@ fn a_correlated_subquery_that_may_fail_is_still_a_hash_join() {
         assert!(plan.contains("Hash Cond") && !plan.contains("SubPlan"), "{query}\n{plan}");
     }
 }
+
+#[test]
+fn a_join_with_timestamps_searches_an_index_of_dates() {
+    let database = Database::new(
+        "create table a (at timestamp); create table b (day date primary key)",
+        &[("a", 3.0), ("b", 100_000.0)],
+    );
+    let plan = database.explain("select * from a join b on day = at");
+    assert!(plan.contains("Index Cond"), "{plan}");
+}

@@ -147,6 +147,10 @@ impl Translator<'_> {
                 self.over_arrays(&Expr::InList { expr: expr.clone(), list, negated: *all }, outputs, schema)?
             }
             Expr::Cast { expr, to, .. } => self.cast(self.operand(expr, outputs, schema)?, *to)?,
+            // If the cast overflows, the row engine takes over.
+            Expr::Call { function, args, data_type } if function.is_widening() => {
+                self.cast(self.operand(&args[0], outputs, schema)?, *data_type)?
+            }
             Expr::Call { function, args, data_type } => self.call(function, args, *data_type, outputs, schema)?,
             _ => return Err(refused("an expression requires the row engine")),
         })

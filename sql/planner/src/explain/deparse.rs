@@ -38,6 +38,9 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         Expr::Call { function, args, .. } if function.is_case_mapping() => {
             format!("{}({})", function.name(), show(&args[0]))
         }
+        Expr::Call { function, args, data_type } if function.is_widening() => {
+            format!("({})::{}", show(&args[0]), data_type.full_name(names.eval))
+        }
         Expr::Column { index, .. } => names.input.get(*index).cloned().unwrap_or_else(|| format!("column {index}")),
         Expr::Outer { depth, index, .. } => names
             .outer

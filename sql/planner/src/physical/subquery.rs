@@ -90,10 +90,10 @@ impl Planner<'_> {
         let mut converted = Vec::new();
         for ((value, operator), column) in left.iter_mut().zip(&mut operators).zip(&mut output) {
             let Some(wider) = same_type_operator(operator) else { continue };
-            let read = self.columns.scalar(*column).widened(&wider);
+            let read = self.columns.scalar(*column).widened(wider.args()[0]);
             *column = self.columns.add(read.data_type(), "key");
             converted.push((*column, read));
-            *value = value.clone().widened(&wider);
+            *value = value.clone().widened(wider.args()[0]);
             *operator = wider;
         }
         let kind = SubqueryKind::Quantified { left, operators, all: *all };

@@ -43,10 +43,10 @@ pub(crate) fn nearly_keeps_order(from: DataType, to: DataType) -> bool {
 /// The operand of a cast, if a search of that operand finds all rows where the cast compares with a value of this type.
 /// [`alluvium_types::search_fit`] tells whether it finds further rows.
 pub(crate) fn searchable_operand(scalar: &Scalar, value: DataType) -> Option<&Scalar> {
-    let Scalar::Cast { expr, to, .. } = scalar else { return None };
+    let (expr, to) = conversion(scalar)?;
     // A search of local times by an instant has a margin for changes of the clocks. A search by another local time has none.
-    let has_margin = value.base == Timestamptz && nearly_keeps_order(expr.data_type(), *to);
-    (has_margin || keeps_order(expr.data_type(), *to)).then_some(expr)
+    let has_margin = value.base == Timestamptz && nearly_keeps_order(expr.data_type(), to);
+    (has_margin || keeps_order(expr.data_type(), to)).then_some(expr)
 }
 
 /// The column that a scalar is, itself or under a cast that [`keeps_order`].
@@ -60,11 +60,20 @@ pub(crate) fn estimated_column(scalar: &Scalar) -> Option<(ColumnId, DataType)> 
 }
 
 fn column_under(scalar: &Scalar, accepts: fn(DataType, DataType) -> bool) -> Option<(ColumnId, DataType)> {
-    let operand = match scalar {
-        Scalar::Cast { expr, to, .. } if accepts(expr.data_type(), *to) => expr,
-        other => other,
+    let operand = match conversion(scalar) {
+        Some((expr, to)) if accepts(expr.data_type(), to) => expr,
+        _ => scalar,
     };
     if let Scalar::Column { id, data_type } = operand { Some((*id, *data_type)) } else { None }
+}
+
+/// The operand and the target type of a cast, or of the conversion that a comparison makes of a date or a timestamp.
+pub(crate) fn conversion(scalar: &Scalar) -> Option<(&Scalar, DataType)> {
+    match scalar {
+        Scalar::Cast { expr, to, .. } => Some((expr, *to)),
+        Scalar::Call { function, args, data_type } if function.is_widening() => Some((&args[0], *data_type)),
+        _ => None,
+    }
 }
 
 /// The base types of a cast. Nothing is known of arrays, or of a target with a modifier, which rounds or cuts values.

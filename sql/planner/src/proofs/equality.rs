@@ -27,12 +27,18 @@ pub(crate) fn strict_equi_sides(condition: &Scalar) -> Option<(&Scalar, &Scalar)
 
 /// Brings an equality of a date with a timestamp, or of one with a time zone, to one type. It then has [`equi_sides`].
 pub(crate) fn of_one_type(condition: &mut Scalar) {
-    let Scalar::Call { function, args, .. } = condition else { return };
-    if !function.is_equality() {
-        return;
+    if equality(condition).is_some() {
+        comparison_of_one_type(condition);
     }
-    if let Some(operator) = same_type_operator(function) {
-        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(&operator)).collect();
+}
+
+/// The same for any comparison. It keeps its result, and cannot fail.
+pub(crate) fn comparison_of_one_type(condition: &mut Scalar) {
+    let Scalar::Call { function, args, .. } = condition else { return };
+    if function.comparison().is_some()
+        && let Some(operator) = same_type_operator(function)
+    {
+        *args = std::mem::take(args).into_iter().map(|arg| arg.widened(operator.args()[0])).collect();
         *function = operator;
     }
 }

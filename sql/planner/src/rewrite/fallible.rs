@@ -54,7 +54,7 @@ pub(crate) fn node_may_fail(scalar: &Scalar) -> bool {
             Some(Intrinsic::Like | Intrinsic::NotLike | Intrinsic::ILike | Intrinsic::NotILike) => {
                 args[1].is_stable_constant()
             }
-            _ => function.is_leakproof(),
+            _ => function.is_leakproof() || function.is_widening(),
         },
         Scalar::Quantified { operator, .. } => operator.is_leakproof(),
         Scalar::Cast { expr, to, .. } => {

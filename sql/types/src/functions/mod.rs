@@ -47,6 +47,7 @@ pub use operators::comparison::comparisons;
 pub use operators::datetime::{add_intervals, date_to_timestamp, divide_interval, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
+pub use operators::widening::widening;
 pub use system::administration::NAME_CHARACTER;
 pub use system::hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,

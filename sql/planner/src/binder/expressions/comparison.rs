@@ -5,7 +5,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::cast::{CastContext as Context, CastContext, can_cast};
-use alluvium_types::functions::{FunctionRef, Overloads};
+use alluvium_types::functions::{FunctionRef, Overloads, widening};
 use alluvium_types::{BaseType, DataType};
 
 use super::constant;
@@ -47,10 +47,12 @@ pub(crate) fn list_agrees_with_operators(left: DataType, items: &[Scalar], commo
 }
 
 impl Scalar {
-    /// The value cast to the operand type of a [`same_type_operator`].
-    pub(crate) fn widened(self, operator: &FunctionRef) -> Scalar {
-        let to = operator.args()[0];
-        if self.data_type().same_type(to) { self } else { Scalar::Cast { expr: Box::new(self), to, explicit: false } }
+    /// The value as a comparison with a wider type of dates and timestamps converts it. Any other value stays as it is.
+    pub(crate) fn widened(self, to: DataType) -> Scalar {
+        match widening(self.data_type(), to) {
+            Some(function) => Scalar::Call { function, args: vec![self], data_type: to.bare() },
+            None => self,
+        }
     }
 }
 
@@ -79,10 +81,8 @@ impl Binder<'_> {
                     return self.distinct_by_call(left, right, resolved, negated);
                 }
                 let (left, right) = self.comparable_rows(left, right)?;
-                let wider = same_type_operator(&resolved.function);
-                let types = wider.as_ref().map_or(&resolved.args[..], FunctionRef::args);
-                let left = self.coerce(left, types[0], Context::Implicit)?;
-                let right = self.coerce(right, types[1], Context::Implicit)?;
+                let left = self.coerce(left, resolved.args[0], Context::Implicit)?.widened(resolved.args[1]);
+                let right = self.coerce(right, resolved.args[1], Context::Implicit)?.widened(resolved.args[0]);
                 Ok(Scalar::Distinct {
                     left: Box::new(self.settle(left)?),
                     right: Box::new(self.settle(right)?),

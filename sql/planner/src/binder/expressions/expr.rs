@@ -426,7 +426,7 @@ impl Binder<'_> {
                     && !left.data_type().is_unknown()
                     && !left.data_type().same_type(common);
                 let compared = if widens { DataType::FLOAT8 } else { common };
-                let left = self.coerce_common(left, compared, "IN")?;
+                let left = self.coerce_common(left.widened(compared), compared, "IN")?;
                 let mut coerced = Vec::with_capacity(items.len());
                 for item in items {
                     let item = self.coerce_common(item, common, "IN")?;

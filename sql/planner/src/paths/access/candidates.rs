@@ -21,7 +21,7 @@ use crate::explain::deparse::{Names, deparse};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::KeyMatch;
-use crate::proofs::casts::estimated_column;
+use crate::proofs::casts::{conversion, estimated_column};
 use crate::what_if::Candidate;
 
 /// The candidates of one statement.
@@ -213,8 +213,8 @@ fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
         }
     }
     for side in sides {
-        let side = match side {
-            Scalar::Cast { expr, .. } if estimated_column(side).is_some() => expr,
+        let side = match conversion(side) {
+            Some((expr, _)) if estimated_column(side).is_some() => expr,
             _ => side,
         };
         if found.len() < MAX_OPERANDS

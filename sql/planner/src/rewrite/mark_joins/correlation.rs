@@ -3,11 +3,10 @@
 use alluvium_types::BaseType;
 use alluvium_types::functions::{Comparison, Overloads};
 
-use crate::binder::same_type_operator;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, Scalar};
-use crate::proofs::equality::equi_sides;
+use crate::proofs::equality::{comparison_of_one_type, equi_sides};
 
 /// A comparison of a value of the subquery with one of the outer row.
 pub(super) struct Tie {
@@ -22,13 +21,7 @@ impl Tie {
     fn of(condition: &Scalar, output: &ColumnSet, defined: &ColumnSet) -> Option<Self> {
         let mut condition = condition.clone();
         // The conversion of a timestamp to a time zone does not keep the order, so it must come before `min` and `max`.
-        if let Scalar::Call { function, args, .. } = &mut condition
-            && function.comparison().is_some()
-            && let Some(operator) = same_type_operator(function)
-        {
-            *args = std::mem::take(args).into_iter().map(|arg| arg.widened(&operator)).collect();
-            *function = operator;
-        }
+        comparison_of_one_type(&mut condition);
         let operands = match &condition {
             Scalar::Call { function, args, .. } if function.comparison().is_some() => [&args[0], &args[1]],
             Scalar::Distinct { left, right, negated: true } => [&**left, &**right],

@@ -367,6 +367,8 @@ pub(crate) const QUICK_FUNCTIONS: &[&str] = &[
     "char_length",
     "clock_timestamp",
     "column of",
+    "compared as timestamp",
+    "compared as timestamptz",
     "concat",
     "current_catalog",
     "current_database",

@@ -50,7 +50,7 @@ array_evaluators! {
 macro_rules! mixed_evaluators {
     ($($name:ident: $test:ident;)*) => {
         $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
-            let (left, right) = super::datetime::common(&args[0], &args[1], context)?;
+            let (left, right) = super::widening::common(&args[0], &args[1], context)?;
             Ok(Datum::Bool(left.compare(&right).$test()))
         })*
     };

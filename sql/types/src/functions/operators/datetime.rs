@@ -35,29 +35,6 @@ pub fn date_to_timestamp(days: i32) -> Result<i64> {
     }
 }
 
-/// Two of date, timestamp and timestamptz brought to one type.
-pub(super) fn common(left: &Datum, right: &Datum, context: &EvalContext) -> Result<(Datum, Datum)> {
-    let zoned = matches!(left, Datum::Timestamptz(_)) || matches!(right, Datum::Timestamptz(_));
-    let convert = |value: &Datum| -> Result<Datum> {
-        let local = match value {
-            Datum::Date(days) => datetime::comparable_midnight(*days),
-            Datum::Timestamp(local) => *local,
-            Datum::Timestamptz(_) => return Ok(value.clone()),
-            _ => return Err(mistyped("a comparison of dates", std::slice::from_ref(value))),
-        };
-        Ok(if zoned {
-            Datum::Timestamptz(if datetime::is_infinite(local) {
-                local
-            } else {
-                datetime::utc_from_local(&context.time_zone(), local)
-            })
-        } else {
-            Datum::Timestamp(local)
-        })
-    };
-    Ok((convert(left)?, convert(right)?))
-}
-
 fn date_plus_days(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (days, count) = match args {
         [Datum::Date(days), Datum::Int4(count)] | [Datum::Int4(count), Datum::Date(days)] => (*days, i64::from(*count)),

@@ -5,6 +5,7 @@ pub(super) mod comparison;
 pub(super) mod datetime;
 pub(super) mod other;
 pub(super) mod text;
+pub(super) mod widening;
 
 use alluvium_base::error::SqlError;
 
