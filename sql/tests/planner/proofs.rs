@@ -53,6 +53,21 @@ fn a_correlated_subquery_that_may_fail_is_still_a_hash_join() {
 }
 
 #[test]
+fn a_query_in_which_nothing_may_fail_needs_no_guard() {
+    let database = Database::new(
+        "create table a (k int not null, n int); create table b (k int not null, v text)",
+        &[("a", 100_000.0), ("b", 100_000.0)],
+    );
+    for query in [
+        "select * from a, lateral (with c as (select * from b) select v from c where c.k = a.k) l",
+        "select n + 1 from a where k not in (select k from b) and n > 0",
+    ] {
+        let plan = database.explain(query);
+        assert!(plan.contains("Hash Cond") && !plan.contains("SubPlan"), "{query}\n{plan}");
+    }
+}
+
+#[test]
 fn a_join_with_timestamps_searches_an_index_of_dates() {
     let database = Database::new(
         "create table a (at timestamp); create table b (day date primary key)",

@@ -114,6 +114,7 @@ pub enum Rel {
         right_columns: Vec<ColumnId>,
         columns: Vec<ColumnId>,
     },
+    /// Without CTEs, it is a fence: see [`Rel::fenced`].
     With {
         ctes: Vec<Cte>,
         input: Box<Rel>,
@@ -451,6 +452,12 @@ impl Rel {
             Rel::Window { input, calls } if calls.is_empty() => *self = input.take(),
             _ => {}
         }
+    }
+
+    /// Puts a fence around a query. Predicates still enter it, but its own conditions and joins stay inside. So a correlated query
+    /// still runs for each outer row, and the joins of any other query precede those above it.
+    pub(crate) fn fenced(self) -> Rel {
+        Rel::With { ctes: Vec::new(), input: Box::new(self) }
     }
 
     /// Adds predicates above it.

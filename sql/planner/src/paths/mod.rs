@@ -120,6 +120,9 @@ impl Planner<'_> {
             Rel::Distinct { input, columns, on: None } => self.distinct_paths(input, columns, demand),
             Rel::Distinct { input, on: Some(keys), .. } => self.distinct_on_paths(input, keys, demand),
             Rel::Sort { input, keys } => self.sort_paths(input, keys, demand),
+            // These only keep rewrites from their inputs.
+            Rel::Limit { input, limit: None, offset: None, .. } => self.paths(input, demand),
+            Rel::With { ctes, input } if ctes.is_empty() => self.paths(input, demand),
             Rel::Limit { input, limit, offset, ties } => {
                 self.limit_paths(input, limit.as_ref(), offset.as_ref(), ties, demand)
             }

@@ -29,6 +29,12 @@ impl Planner<'_> {
         } else {
             rel.for_each_input_mut(&mut |input| self.prune_tree(input, read, is_volatile));
         }
+        if let Rel::Window { input, calls } = rel
+            && calls.is_empty()
+            && !ColumnSet::free(input).is_empty()
+        {
+            *rel = input.take().fenced();
+        }
         rel.skip_if_empty();
     }
 

@@ -1,6 +1,8 @@
 //! CTE inlining. A CTE that is read once, has no side effects and is not declared MATERIALIZED is merged into the query
 //! that reads it, as in PostgreSQL since version 12, so that predicates can be pushed into it.
 
+use super::fallible::tree_may_fail;
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Cte, Rel};
 use crate::logical::scalar::{ColumnId, Scalar};
 
@@ -11,7 +13,7 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
         count_readers(rel, &mut counts);
         let mut taken: Option<(usize, Rel, Vec<ColumnId>)> = None;
         rel.for_each_rel_mut(&mut |rel| {
-            let Rel::With { ctes, input } = rel else { return };
+            let Rel::With { ctes, .. } = rel else { return };
             if taken.is_none()
                 && let Some(at) = ctes.iter().position(|cte| {
                     cte.recursive.is_none() && counts.get(cte.id).copied() == Some(1) && !runs_as_written(cte)
@@ -22,11 +24,8 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
             }
             // A SELECT without a reader need not run.
             ctes.retain(|cte| counts.get(cte.id).copied().unwrap_or(0) > 0 || has_effects(&cte.query));
-            if ctes.is_empty() {
-                *rel = std::mem::replace(input, Rel::unit());
-            }
         });
-        let Some((id, query, columns)) = taken else { return };
+        let Some((id, query, columns)) = taken else { break };
         let mut query = Some(query);
         let mut renames: Vec<(ColumnId, ColumnId)> = Vec::new();
         rel.for_each_rel_mut(&mut |rel| {
@@ -43,6 +42,19 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
             *column = renamed(*column, &renames);
         }
     }
+    rel.for_each_rel_mut(&mut |rel| {
+        if let Rel::With { ctes, input } = rel
+            && ctes.is_empty()
+            && !needs_fence(input)
+        {
+            *rel = input.take();
+        }
+    });
+}
+
+/// Whether a query whose CTEs are gone must stay [`Rel::fenced`]. As a join it could fail on rows that no outer row asks for, or lock them.
+fn needs_fence(query: &Rel) -> bool {
+    !ColumnSet::free(query).is_empty() && (tree_may_fail(query) || locks_at_any_level(query))
 }
 
 fn renamed(id: ColumnId, renames: &[(ColumnId, ColumnId)]) -> ColumnId {

@@ -18,7 +18,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::ctes::locks_at_any_level;
 use super::fallible::{aggregate_may_fail, node_may_fail, tree_may_fail};
-use super::guards::guarded_conditions;
+use super::guards::{TestedColumns, guarded_conditions};
 use super::lateral::pull_up_lateral;
 use super::simplify::{conjuncts, substitute};
 use crate::Planner;
@@ -34,42 +34,63 @@ type SemiJoin = (JoinKind, Rel, Vec<Scalar>);
 
 impl Planner<'_> {
     /// Turns the subqueries of a tree into joins, the outermost first.
-    pub(super) fn decorrelate(&mut self, rel: &mut Rel) {
+    pub(super) fn decorrelate(&mut self, rel: &mut Rel, tested: &TestedColumns) {
         prepare_join(rel);
         if let Rel::Filter { input, predicates } = rel
             && predicates.iter().any(Scalar::has_subquery)
         {
             let mut all = Vec::new();
             std::mem::take(predicates).into_iter().for_each(|predicate| conjuncts(predicate, &mut all));
-            (**input, *predicates) = self.unnest(input.take(), all);
+            (**input, *predicates) = self.unnest(input.take(), all, tested);
         }
-        rel.for_each_input_mut(&mut |input| self.decorrelate(input));
-        rel.for_each_scalar_mut(&mut |scalar| scalar.for_each_subquery_mut(&mut |query| self.decorrelate(query)));
+        rel.for_each_input_mut(&mut |input| self.decorrelate(input, tested));
+        rel.for_each_scalar_mut(&mut |scalar| {
+            scalar.for_each_subquery_mut(&mut |query| self.decorrelate(query, tested))
+        });
     }
 
     /// Takes subqueries out of the predicates over `input`.
-    fn unnest(&mut self, mut input: Rel, predicates: Vec<Scalar>) -> (Rel, Vec<Scalar>) {
+    fn unnest(&mut self, mut input: Rel, predicates: Vec<Scalar>, tested: &TestedColumns) -> (Rel, Vec<Scalar>) {
         let mut kept = Vec::with_capacity(predicates.len());
         let mut joins: Vec<SemiJoin> = Vec::new();
+        let mut has_correlated_filter = false;
         for predicate in predicates {
             match predicate {
+                Scalar::Subquery(subquery) if self.may_be_guard(&subquery, tested) => {
+                    kept.push(Scalar::Subquery(subquery))
+                }
                 Scalar::Subquery(subquery) => match self.semi_join(subquery) {
                     Ok(join) => joins.push(join),
                     Err(subquery) => kept.push(Scalar::Subquery(subquery)),
                 },
                 mut predicate => {
                     if predicate.has_subquery() {
+                        has_correlated_filter |= predicate.has_correlated_subquery();
                         input = self.join_scalar_subqueries(input, &mut predicate);
                     }
                     kept.push(predicate);
                 }
             }
         }
+        // PostgreSQL tests a scalar subquery in the scan, where it guards the keys of these joins. As a join it could follow them.
+        if has_correlated_filter && joins.iter().flat_map(|(_, _, on)| on).any(|key| key.any(&node_may_fail)) {
+            input = input.filtered(kept.extract_if(.., |predicate| !predicate.is_volatile()).collect()).fenced();
+        }
         // Predicates on the input alone go below the joins when they are pushed on from here.
         for (kind, right, on) in joins {
             input = Rel::Join { kind, left: Box::new(input), right: Box::new(right), on };
         }
         (input, kept)
+    }
+
+    /// Whether a subquery is an uncorrelated NOT IN on a table whose rows can make a condition fail.
+    fn may_be_guard(&self, subquery: &Subquery, tested: &TestedColumns) -> bool {
+        let SubqueryKind::Quantified { left, all: true, .. } = &subquery.kind else { return false };
+        let [Scalar::Column { id, .. }] = left.as_slice() else { return false };
+        let Some((table, position)) = self.columns.table_column(*id) else { return false };
+        let first = id - position;
+        (first..first + table.columns.len()).any(|column| tested.fallibly.contains(column))
+            && ColumnSet::free(&subquery.query).is_empty()
     }
 
     /// EXISTS, IN and NOT IN as (kind, right side, condition).

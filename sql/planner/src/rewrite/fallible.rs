@@ -7,8 +7,9 @@ use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType, Datum};
 
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::Rel;
+use crate::logical::rel::{Rel, WindowCall, WindowFunction};
 use crate::logical::scalar::{Aggregate, Scalar};
+use crate::plan::{FrameUnits, WindowFunction as Plain};
 use crate::proofs::casts::is_lossless;
 
 /// Whether an operator of a tree may fail.
@@ -16,6 +17,7 @@ pub(crate) fn tree_may_fail(rel: &Rel) -> bool {
     let mut found = match rel {
         Rel::Function { args, .. } => !args.iter().all(Scalar::is_stable_constant),
         Rel::Aggregate { aggregates, .. } => aggregates.iter().any(|(_, call)| aggregate_may_fail(call)),
+        Rel::Window { calls, .. } => calls.iter().any(|(_, call)| window_may_fail(call)),
         other => matches!(other, Rel::ProjectSet { .. }),
     };
     rel.for_each_scalar(&mut |scalar| found = found || scalar.any(&node_may_fail));
@@ -36,6 +38,16 @@ pub(super) fn aggregate_may_fail(call: &Aggregate) -> bool {
         };
     call.for_each_scalar(&mut |scalar| found = found || scalar.any(&node_may_fail));
     found
+}
+
+/// Whether a window function may fail for some values of its arguments. The offset of a frame is added to the keys of RANGE.
+fn window_may_fail(call: &WindowCall) -> bool {
+    let has_range_offset = call.frame.units == FrameUnits::Range && call.frame.exprs().next().is_some();
+    has_range_offset
+        || match &call.function {
+            WindowFunction::Aggregate(aggregate) => aggregate_may_fail(aggregate),
+            WindowFunction::Plain(function) => matches!(function, Plain::Ntile | Plain::NthValue),
+        }
 }
 
 /// Whether the top node of a scalar may fail for some values of its operands.

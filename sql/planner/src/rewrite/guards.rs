@@ -9,6 +9,9 @@
 //! ```
 //!
 //! That condition reads both sides, so no later pass moves it into the scan or makes it the key of a hash table.
+//!
+//! An uncorrelated NOT IN can itself be a guard. PostgreSQL tests it in the scan, before any dearer condition, while an anti join would
+//! come after them all. So it stays a subquery if such a condition may fail: see [`TestedColumns`].
 
 use alluvium_types::DataType;
 
@@ -104,6 +107,65 @@ impl Lifted {
     /// Replaces the columns that have been taken out by their definitions. `None` if the scalar would become too large.
     fn expand(&self, scalar: &mut Scalar) -> Option<()> {
         may_substitute(scalar, &self.definitions).then(|| substitute(scalar, &self.definitions))
+    }
+}
+
+/// The columns that the conditions of a statement read, directly or through the definitions of other columns.
+#[derive(Default)]
+pub(super) struct TestedColumns {
+    all: ColumnSet,
+    /// Those whose values may make a condition fail.
+    pub fallibly: ColumnSet,
+}
+
+impl TestedColumns {
+    /// Adds the conditions of a tree and of its subqueries. Readers are visited before the operators that they read.
+    pub fn add(&mut self, rel: &Rel) {
+        match rel {
+            Rel::Filter { predicates, .. } | Rel::Join { on: predicates, .. } => {
+                predicates.iter().for_each(|condition| self.add_condition(condition));
+            }
+            Rel::Map { exprs, .. } | Rel::Aggregate { keys: exprs, .. } => {
+                for (id, definition) in exprs {
+                    if self.fallibly.contains(*id) {
+                        self.fallibly.add(definition);
+                    }
+                    if self.all.contains(*id) {
+                        self.add_condition(definition);
+                    }
+                }
+            }
+            Rel::SetOp { columns, left_columns, right_columns, .. } => {
+                for (id, source) in columns.iter().zip(left_columns).chain(columns.iter().zip(right_columns)) {
+                    for set in [&mut self.all, &mut self.fallibly] {
+                        if set.contains(*id) {
+                            set.insert(*source);
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+        rel.for_each_scalar(&mut |scalar| self.add_subqueries(scalar));
+        rel.for_each_input(&mut |input| self.add(input));
+    }
+
+    fn add_condition(&mut self, condition: &Scalar) {
+        if let Scalar::And(terms) = condition {
+            terms.iter().for_each(|term| self.add_condition(term));
+            return;
+        }
+        self.all.add(condition);
+        if may_fail(condition) {
+            self.fallibly.add(condition);
+        }
+    }
+
+    fn add_subqueries(&mut self, scalar: &Scalar) {
+        if let Scalar::Subquery(subquery) = scalar {
+            self.add(&subquery.query);
+        }
+        scalar.for_each_child(&mut |child| self.add_subqueries(child));
     }
 }
 

@@ -1,5 +1,8 @@
 //! Pull-up of LATERAL subqueries. One that only filters and joins becomes an ordinary join, which can be hashed:
 //! `a, LATERAL (SELECT f(b.v) FROM b WHERE b.k = a.k)` is `SELECT f(b.v) FROM a JOIN b ON b.k = a.k`.
+//!
+//! The subquery's other conditions then meet all rows of `b`, as in PostgreSQL. The forms that PostgreSQL does not pull up keep an
+//! operator that prevents it here: a limit, a sort, or [`Rel::fenced`].
 
 use super::decorrelate::pull_up;
 use super::simplify::{equality, may_substitute, rejects_null, substitute};

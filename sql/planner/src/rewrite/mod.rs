@@ -31,7 +31,7 @@ use crate::Planner;
 use crate::logical::check::check;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
-use crate::logical::scalar::ColumnId;
+use crate::logical::scalar::{ColumnId, Scalar, SubqueryKind};
 use crate::plan::JoinKind;
 
 /// The constructs of a statement that decide which passes can apply.
@@ -47,6 +47,8 @@ struct Constructs {
     has_ctes: bool,
     has_windows: bool,
     has_rechecks: bool,
+    /// NOT IN or ALL over a subquery.
+    has_not_in: bool,
 }
 
 impl Constructs {
@@ -55,6 +57,7 @@ impl Constructs {
         rel.for_each_rel_mut(&mut |rel| {
             found.has_joins |= matches!(rel, Rel::Join { .. });
             rel.for_each_scalar(&mut |scalar| found.has_joins = found.has_joins || scalar.has_subquery());
+            rel.for_each_scalar(&mut |scalar| found.has_not_in |= found.has_joins && scalar.any(&is_not_in));
             found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
             found.has_projections |= matches!(rel, Rel::Map { .. });
             found.has_ctes |= matches!(rel, Rel::With { .. });
@@ -65,6 +68,10 @@ impl Constructs {
         });
         found
     }
+}
+
+fn is_not_in(scalar: &Scalar) -> bool {
+    matches!(scalar, Scalar::Subquery(subquery) if matches!(subquery.kind, SubqueryKind::Quantified { all: true, .. }))
 }
 
 impl Planner<'_> {
@@ -91,7 +98,11 @@ impl Planner<'_> {
         }
         if constructs.has_joins {
             self.null_extended = null_extended(rel);
-            self.decorrelate(rel);
+            let mut tested = guards::TestedColumns::default();
+            if constructs.has_not_in {
+                tested.add(rel);
+            }
+            self.decorrelate(rel, &tested);
             after("decorrelation", rel)?;
         }
         // Before the pull-up, because the columns of an outer join that becomes an inner one need no guards.

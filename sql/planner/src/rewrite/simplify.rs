@@ -3,6 +3,7 @@
 use alluvium_types::functions::{Comparison, FunctionRef};
 use alluvium_types::{DataType, Datum};
 
+use super::fallible::node_may_fail;
 use crate::binder::expressions::constant;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Scalar};
@@ -84,8 +85,17 @@ pub(crate) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
 }
 
 /// Single-relation predicates implied by an OR: `(a = 1 AND b = 2) OR (a = 3 AND b = 4)` implies `a = 1 OR a = 3`. The
-/// OR itself stays.
+/// OR itself stays. Terms that may fail are left out, because a term on the other columns may be their guard.
 pub(crate) fn implied_by_or(predicate: &Scalar, columns: &ColumnSet) -> Option<Scalar> {
+    implied_by_terms(predicate, columns, |term| !term.any(&node_may_fail))
+}
+
+/// [`implied_by_or`] from those terms that pass a test.
+pub(super) fn implied_by_terms(
+    predicate: &Scalar,
+    columns: &ColumnSet,
+    may_use: fn(&Scalar) -> bool,
+) -> Option<Scalar> {
     let Scalar::Or(branches) = predicate else { return None };
     let mut implied = Vec::with_capacity(branches.len());
     for branch in branches {
@@ -93,14 +103,12 @@ pub(crate) fn implied_by_or(predicate: &Scalar, columns: &ColumnSet) -> Option<S
             Scalar::And(terms) => terms.as_slice(),
             term => std::slice::from_ref(term),
         };
-        let own: Vec<Scalar> = terms
-            .iter()
-            .filter(|term| {
-                let used = ColumnSet::of(term);
-                !used.is_empty() && used.is_subset(columns) && !term.has_subquery() && !term.is_volatile()
-            })
-            .cloned()
-            .collect();
+        let consequence = |term: &Scalar| {
+            let used = ColumnSet::of(term);
+            let is_own = !used.is_empty() && used.is_subset(columns) && !term.has_subquery() && !term.is_volatile();
+            if is_own && may_use(term) { Some(term.clone()) } else { implied_by_terms(term, columns, may_use) }
+        };
+        let own: Vec<Scalar> = terms.iter().filter_map(consequence).collect();
         if own.is_empty() {
             return None;
         }

@@ -334,7 +334,9 @@ impl HashJoin {
                 if self.matched && matches!(kind, JoinKind::Semi | JoinKind::Anti) {
                     continue;
                 }
-                let can_match = code.key(&code.left_keys, &self.left_row, cx, &mut self.key)?;
+                // The key may be an operand of a correlated subquery, which would not evaluate it without a row of its own.
+                let can_match =
+                    !table.rows.is_empty() && code.key(&code.left_keys, &self.left_row, cx, &mut self.key)?;
                 self.candidate = if can_match { table.find(&self.key) } else { NONE };
                 self.active = true;
             }

@@ -132,10 +132,7 @@ impl Binder<'_> {
         };
         let limit = bind(limit, "LIMIT")?;
         let offset = bind(offset, "OFFSET")?;
-        // Even LIMIT ALL keeps the conditions of an enclosing query from a locking clause.
-        if limit.is_none() && offset.is_none() && !rel.locks_rows() {
-            return Ok(rel);
-        }
+        // Even LIMIT ALL stays, because no condition passes it in either direction.
         Ok(Rel::Limit { input: Box::new(rel), limit, offset, ties })
     }
 
