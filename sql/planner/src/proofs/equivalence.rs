@@ -74,7 +74,7 @@ pub(crate) fn equated_columns(condition: &Scalar) -> Option<(ColumnId, ColumnId)
 }
 
 /// `left = right`, if a built-in operator takes both as they are.
-fn equality_of(left: Scalar, right: Scalar) -> Option<Scalar> {
+pub(super) fn equality_of(left: Scalar, right: Scalar) -> Option<Scalar> {
     let (a, b) = (left.data_type().bare(), right.data_type().bare());
     let resolved = builtin_operator("=", Some(a), b).ok()?;
     let fits = is_one_family(a, b) && is_relabelling(a, resolved.args[0]) && is_relabelling(b, resolved.args[1]);
@@ -120,17 +120,26 @@ impl<'a> Constants<'a> {
 
 /// Adds the conditions that all rows of a tree have met.
 fn add_conditions<'a>(rel: &'a Rel, conditions: &mut Vec<&'a Scalar>) {
-    match rel {
-        Rel::Filter { predicates, .. } | Rel::Join { kind: JoinKind::Inner, on: predicates, .. } => {
+    for_each_source(rel, &mut |source| {
+        if let Rel::Filter { predicates, .. } | Rel::Join { kind: JoinKind::Inner, on: predicates, .. } = source {
             conditions.extend(predicates);
-            rel.for_each_input(&mut |input| add_conditions(input, conditions));
+        }
+    });
+}
+
+/// Visits an operator, and those below it from whose output each of its rows takes the values of one row.
+pub(super) fn for_each_source<'a>(rel: &'a Rel, visit: &mut dyn FnMut(&'a Rel)) {
+    visit(rel);
+    match rel {
+        Rel::Filter { .. } | Rel::Join { kind: JoinKind::Inner, .. } => {
+            rel.for_each_input(&mut |input| for_each_source(input, visit));
         }
         // The text of a group has the id of an input column, but not its value in each row.
         Rel::Map { input, exprs } if !exprs.iter().any(|(_, expr)| expr.is_group_value()) => {
-            add_conditions(input, conditions);
+            for_each_source(input, visit);
         }
         // Without keys there is a row even if none meets the conditions.
-        Rel::Aggregate { input, keys, sets: None, .. } if !keys.is_empty() => add_conditions(input, conditions),
+        Rel::Aggregate { input, keys, sets: None, .. } if !keys.is_empty() => for_each_source(input, visit),
         Rel::Join { kind: JoinKind::Left | JoinKind::Semi | JoinKind::Anti, left: input, .. }
         | Rel::Join { kind: JoinKind::Right, right: input, .. }
         | Rel::Barrier { input, .. }
@@ -139,7 +148,7 @@ fn add_conditions<'a>(rel: &'a Rel, conditions: &mut Vec<&'a Scalar>) {
         | Rel::Distinct { input, .. }
         | Rel::Sort { input, .. }
         | Rel::Limit { input, .. }
-        | Rel::With { input, .. } => add_conditions(input, conditions),
+        | Rel::With { input, .. } => for_each_source(input, visit),
         _ => {}
     }
 }

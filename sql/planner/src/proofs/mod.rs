@@ -11,6 +11,7 @@
 //! | [`nulls`] | a column is never NULL | an outer join or a grouping set fills it, or a child may lack the constraint |
 //! | [`equality`] | an equality can be decided by hashing, sorting or grouping | its operator converts an operand |
 //! | [`equivalence`] | columns equal each other or a constant | the same, or the condition is on the nullable side of a join |
+//! | [`expression_values`] | an expression equals a constant or is NULL | its equality is outside a family, or it is volatile |
 //! | [`equal_values`] | a predicate has one result for equal values | it can tell 1 from 1.0 |
 //! | [`casts`] | a cast is one-to-one, keeps the order, or cannot fail | it depends on the time zone, or has a modifier |
 //! | [`implication`] | the rows of a query are in a partial index | the conditions have no recognised form |
@@ -22,6 +23,7 @@ pub(crate) mod casts;
 pub(crate) mod equal_values;
 pub(crate) mod equality;
 pub(crate) mod equivalence;
+pub(crate) mod expression_values;
 pub(crate) mod implication;
 pub(crate) mod keys;
 pub(crate) mod nulls;

@@ -8,6 +8,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::constant_folding::fold;
 use super::fallible::node_may_fail;
+use super::locking::is_one_time;
 use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
@@ -148,6 +149,11 @@ impl Planner<'_> {
                 let (stay, go) = split(predicates, |p| ColumnSet::of(p).intersects(&produced) || p.is_volatile());
                 go.into_iter().fold(rel, only_if).filtered(stay)
             }
+            Rel::Limit { input, limit, offset, ties } if input.locks_rows() => {
+                let own = ColumnSet::output(&input);
+                let (go, stay) = split(predicates, |p| is_one_time(p, &own));
+                Rel::Limit { input: Box::new(self.push(*input, go)), limit, offset, ties }.filtered(stay)
+            }
             mut other => {
                 // Limits and DML: nothing passes; leaves: nothing to pass to.
                 other.for_each_input_mut(&mut |input| *input = self.optimize(input.take()));
@@ -198,6 +204,7 @@ impl Planner<'_> {
                 }
             }
         }
+        self.narrow_locks(kind, [&left, &right], &mut placed);
         let left = Box::new(self.push(left, placed.left));
         let right = Box::new(self.push(right, placed.right));
         Rel::Join { kind, left, right, on: placed.on }.filtered(placed.above)
@@ -215,11 +222,11 @@ impl Planner<'_> {
 
 /// The places of the conditions of a join and of the predicates over it.
 #[derive(Default)]
-struct Placement {
-    left: Vec<Scalar>,
-    right: Vec<Scalar>,
-    on: Vec<Scalar>,
-    above: Vec<Scalar>,
+pub(super) struct Placement {
+    pub left: Vec<Scalar>,
+    pub right: Vec<Scalar>,
+    pub on: Vec<Scalar>,
+    pub above: Vec<Scalar>,
 }
 
 impl Placement {

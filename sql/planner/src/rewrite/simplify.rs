@@ -134,14 +134,16 @@ pub(crate) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
 }
 
 /// Whether a scalar is NULL when all these columns are.
-fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
+pub(crate) fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => columns.contains(*id),
         Scalar::Call { function, args, .. } => function.is_strict() && args.iter().any(|arg| null_with(arg, columns)),
         Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with(expr, columns),
         Scalar::InList { expr, .. } => null_with(expr, columns),
         Scalar::Literal { value, .. } => value.is_null(),
-        Scalar::And(terms) | Scalar::Or(terms) => terms.iter().all(|term| null_with(term, columns)),
+        Scalar::And(terms) | Scalar::Or(terms) | Scalar::Coalesce { args: terms, .. } => {
+            terms.iter().all(|term| null_with(term, columns))
+        }
         _ => false,
     }
 }
