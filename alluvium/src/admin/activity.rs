@@ -8,6 +8,7 @@ use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::Server;
 use alluvium_transport::secret::Secret;
 
+use crate::admin::observed::listed_text;
 use crate::admin::status_token;
 use crate::process::http;
 
@@ -23,7 +24,7 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
     let calls: i64 = statements.iter().map(|found| found.calls).sum();
     statements.sort_by(|one, other| other.total_ms.total_cmp(&one.total_ms));
     let slowest = statements.iter().take(SHOWN).map(|found| StatementStatus {
-        text: found.text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(MAX_TEXT_CHARACTERS).collect(),
+        text: listed_text(&found.text).chars().take(MAX_TEXT_CHARACTERS).collect(),
         calls: found.calls.unsigned_abs(),
         mean_ms: found.mean_ms,
         total_ms: found.total_ms,

@@ -14,8 +14,9 @@ use alluvium_control::console::advisor::{
     AdvisorQuestion, HelpedStatement, IndexAdvice, IndexVerification, Measurement, MissingIndex, TRIAL_PREFIX,
     UnneededIndex, VerifiedStatement,
 };
-use alluvium_control::console::{statement_text, time_text};
+use alluvium_control::console::time_text;
 use alluvium_session::{Advisor, Server, Workload};
+use alluvium_syntax::Disclosure;
 use alluvium_transport::secret::Secret;
 use axum::http::StatusCode;
 use base64::Engine;
@@ -23,7 +24,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde_json::{Value, json};
 
-use crate::admin::observed;
+use crate::admin::observed::{self, listed_text};
 use crate::process::shell;
 
 /// The time between two checks of a running advisor.
@@ -188,17 +189,14 @@ fn advise(keys: &Keys, server: &Server, advisor: &Advisor, workloads: &[String])
     let (advice, unneeded) = advisor.advise(&workload)?;
     let helped = |helped: &alluvium_session::HelpedStatement| HelpedStatement {
         query_id: helped.id.to_string(),
-        statement: statement_text(&helped.text).to_string(),
+        statement: listed_text(&helped.text),
         calls: helped.calls.unsigned_abs(),
         gain_ms: helped.gain_ms,
     };
     let missing = advice.missing.iter().map(|index| MissingIndex {
-        id: keys.id_of(&index.definition),
-        definition: match index.has_constant {
-            true => alluvium_syntax::without_literals(&index.definition),
-            false => index.definition.clone(),
-        },
-        is_redacted: index.has_constant,
+        id: keys.id_of(&index.definition.show(Disclosure::Whole)),
+        definition: index.definition.show(Disclosure::WithoutValues).into_owned(),
+        is_redacted: !index.definition.is(&index.definition.show(Disclosure::WithoutValues)),
         gain_ms: index.gain_ms,
         gain_share: index.gain_share,
         write_ms: index.write_ms,
@@ -240,7 +238,7 @@ fn verify(keys: &Keys, advisor: &Advisor, workloads: &[String], ids: &[String]) 
         answer.gain_ms += before.zip(after).map_or(0.0, |(before, after)| (before.ms - after.ms) * own.calls as f64);
         answer.statements.push(VerifiedStatement {
             query_id: own.id.to_string(),
-            statement: statement_text(&own.text).to_string(),
+            statement: listed_text(&own.text),
             calls: own.calls.unsigned_abs(),
             before,
             after,

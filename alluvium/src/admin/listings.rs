@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::POSTGRES_DATABASE_OID;
-use alluvium_control::console::{Database, MAX_PLANS, Plan, Role, Roles, statement_text, time_text};
+use alluvium_control::console::{Database, MAX_PLANS, Plan, Role, Roles, time_text};
 
-use super::observed::Observed;
+use super::observed::{Observed, listed_text};
 use crate::process::shell;
 
 /// Roles in an answer.
@@ -58,7 +58,7 @@ pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -
         let mut periods = observed.server.statement_plans();
         periods.retain(|period| match (statement, database(period.database)) {
             (_, None) => false,
-            (Some((wanted, text)), Some(name)) => name == wanted && statement_text(&period.statement) == *text,
+            (Some((wanted, text)), Some(name)) => name == wanted && listed_text(&period.statement) == *text,
             (None, _) => period.previous_plan_id.is_some(),
         });
         periods.sort_by_key(|period| Reverse(period.first_used_us));
@@ -66,7 +66,7 @@ pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -
             node: observed.node.to_string(),
             database: database(period.database).cloned().unwrap_or_default(),
             role: catalog.role(period.role).map_or_else(|| period.role.to_string(), |role| role.name.clone()),
-            statement: statement_text(&period.statement),
+            statement: listed_text(&period.statement),
             query_id: id(period.statement_id),
             plan_id: id(period.plan_id),
             previous_plan_id: period.previous_plan_id.map(id),

@@ -14,10 +14,11 @@ use alluvium_compute::{Compute, Ownership};
 use alluvium_control::admin::ErrorBody;
 use alluvium_control::console::{
     History, Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableColumn, TableFilter,
-    TableIndex, Tables, time_text,
+    TableIndex, Tables, statement_text, time_text,
 };
 use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
 use alluvium_storage::{PageNo, TreeId};
+use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_transport::secret::Secret;
 use alluvium_wire::{Hosted, OtherBranches};
 use axum::http::StatusCode;
@@ -84,6 +85,11 @@ pub fn register(
 /// All computes that are registered now.
 pub fn all() -> Vec<Arc<Observed>> {
     COMPUTES.lock().clone()
+}
+
+/// A statement as the admin API lists it: on one line, and without its values. No scope of a token may see those.
+pub fn listed_text(text: &StatementText) -> String {
+    statement_text(&text.show(Disclosure::WithoutValues))
 }
 
 /// The name of a wait event in the console.
@@ -178,7 +184,7 @@ impl Observed {
             state: now.state.as_str().to_owned(),
             wait: (now.state == ActivityState::Active).then(|| wait_name(session.interrupt.wait())),
             blocked_by: Vec::new(),
-            statement: alluvium_syntax::without_literals(&now.query),
+            statement: now.query.show(Disclosure::WithoutValues).into_owned(),
             start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
             statement_seconds: seconds_since(now.query_started_us),
             transaction_seconds: now.transaction_started_us.map(seconds_since),

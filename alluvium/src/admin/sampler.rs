@@ -8,10 +8,10 @@ use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use alluvium_base::store::Store;
-use alluvium_control::console::{Dimension, INTERVAL_SECONDS, Interval, Load, Share, StatementCost, statement_text};
+use alluvium_control::console::{Dimension, INTERVAL_SECONDS, Interval, Load, Share, StatementCost};
 use alluvium_session::{ActivityState, TransactionCounts};
 
-use crate::admin::observed::{self, HISTORY, Observed, wait_name};
+use crate::admin::observed::{self, HISTORY, Observed, listed_text, wait_name};
 use crate::process::{load, memory, shell};
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
@@ -121,10 +121,13 @@ impl Sampled {
     fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
         let statements = observed.server.running_statements();
         let count = statements.len() as u32;
+        // Thousands of sessions may wait in the same statement.
+        let mut listed = HashMap::new();
         for equal in statements
             .chunk_by(|one, next| (&one.text, &one.database, one.wait) == (&next.text, &next.database, next.wait))
         {
-            let key = (equal[0].database.clone(), statement_text(&equal[0].text), wait_name(equal[0].wait));
+            let text = listed.entry(&equal[0].text).or_insert_with(|| listed_text(&equal[0].text));
+            let key = (equal[0].database.clone(), text.clone(), wait_name(equal[0].wait));
             *self.load.entry(key).or_default() += seconds * equal.len() as f64;
         }
         let mut sessions = HashMap::<_, (Option<_>, f64)>::new();
@@ -241,7 +244,7 @@ impl Sampled {
         }
         let costs = changed.iter().map(|totals| StatementCost {
             database: self.database_names.get(&totals.database).map_or("", String::as_str).into(),
-            statement: statement_text(&totals.text).into(),
+            statement: listed_text(&totals.text).into(),
             calls: totals.calls.unsigned_abs(),
             rows: totals.rows.unsigned_abs(),
             total_ms: totals.total_ms,

@@ -10,6 +10,7 @@ use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryO
 use alluvium_settings::{SettingRole, Settings};
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
+use alluvium_syntax::StatementText;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -505,11 +506,14 @@ impl SessionContext {
         const SHOWN_BYTES: usize = 1024;
         let shown = &query[..query.floor_char_boundary(SHOWN_BYTES)];
         self.state.lock().is_first_message = false;
+        let is_nonconforming = self.has_nonconforming_escapes(shown);
         let mut now = self.activity.now.lock();
         now.state = super::ActivityState::Active;
         now.query_started_us = (self.server.clock)();
-        if &*now.query != shown {
-            now.query = Arc::from(shown);
+        if is_nonconforming {
+            now.query = StatementText::nonconforming(shown);
+        } else if !now.query.is(shown) {
+            now.query = StatementText::new(shown);
         }
     }
 

@@ -80,7 +80,7 @@ use alluvium_executor::engine::Engine;
 use alluvium_executor::table::RowIds;
 use alluvium_storage::Lsn;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
-use alluvium_types::functions::system::information::{EngineTable, StatementTotals};
+use alluvium_types::functions::system::information::EngineTable;
 pub use context::SessionContext;
 pub use copy::stores::NamedStores;
 pub use format::{Format, Severity, TransactionStatus};
@@ -93,7 +93,7 @@ pub use monitoring::advisor::{
     Advice, Advisor, HelpedStatement, Measurement, MissingIndex, UnneededIndex, Verification, VerifiedStatement,
     Workload,
 };
-pub use monitoring::inspection::{IndexSize, NamedLock, RunningStatement, TableSize, TableStructure};
+pub use monitoring::inspection::{CountedStatement, IndexSize, NamedLock, RunningStatement, TableSize, TableStructure};
 pub use monitoring::statement_log::Request;
 use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;
@@ -216,11 +216,6 @@ impl Server {
     /// The tables that the engine for queries that read much has copies of.
     pub fn columnar_tables(&self) -> Vec<EngineTable> {
         self.engine.as_ref().map_or_else(Vec::new, |engine| engine.tables())
-    }
-
-    /// The statistics of clients' statements since startup or the last reset. They include the work of nested ones.
-    pub fn statement_totals(&self) -> Vec<StatementTotals> {
-        self.statements.all().into_iter().filter(|totals| !totals.is_nested).collect()
     }
 
     /// The same with a limit to what the hash tables of all statements may take together.

@@ -14,6 +14,7 @@ use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
 use alluvium_storage::TreeId;
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
+use alluvium_syntax::Disclosure;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::functions::system::index_advice::AdviceCall;
 use alluvium_types::functions::system::information::{
@@ -110,7 +111,7 @@ impl SessionFunctions for SessionContext {
                 alluvium_settings::definitions::SERVER_VERSION,
                 env!("CARGO_PKG_VERSION")
             ))),
-            (F::CurrentQuery, []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
+            (F::CurrentQuery, []) => Ok(Datum::text(self.activity.now.lock().query.show(Disclosure::Whole))),
             (F::PgStatStatementsReset, ids) => {
                 self.catalog()?.require_built_in_call(self.role(), function.name(), ids.len())?;
                 let id = |at: usize| match ids.get(at) {
@@ -633,7 +634,7 @@ impl SystemInformation for SessionContext {
                     },
                     sender: now.sender,
                     worker,
-                    query: alluvium_syntax::without_passwords(&now.query).into_owned(),
+                    query: now.query.show(Disclosure::WithoutPasswords).into_owned(),
                 }
             })
             .collect()

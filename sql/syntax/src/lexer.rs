@@ -10,7 +10,12 @@ use crate::token::{Tk, Token};
 
 /// Splits a text of less than 4 GiB. The last token is [`Tk::End`], or [`Tk::Error`] if an error is returned.
 pub(crate) fn tokenize(source: &str) -> (Vec<Token>, Option<SqlError>) {
-    let mut lexer = Lexer::new(source, 0);
+    tokenize_with(Lexer::new(source, 0))
+}
+
+/// [`tokenize`] by the rules of a lexer.
+pub(crate) fn tokenize_with(mut lexer: Lexer<'_>) -> (Vec<Token>, Option<SqlError>) {
+    let source = lexer.source;
     let mut tokens = Vec::with_capacity((source.len() / 4 + 2).min(1024));
     loop {
         let scanned = lexer.token();

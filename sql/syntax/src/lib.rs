@@ -33,6 +33,6 @@ pub use keyword::{Category, Kw};
 pub use nonconforming::{with_doubled_backslashes, with_escape_strings};
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};
-pub use redact::{without_literals, without_passwords, without_strings};
+pub use redact::{Disclosure, StatementText, without_literals};
 pub use shape::{Shape, ShapeValue, shape, takes_values, without_semicolon};
 pub use visit::{Visitor, VisitorMut, Walk};

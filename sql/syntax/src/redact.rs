@@ -1,84 +1,213 @@
-//! Statement texts for display, with their literals removed.
+//! [`StatementText`]: the text of a statement outside its session, and the forms in which readers get it.
 //!
-//! Unlike [`crate::shape()`], which extracts the values that a plan can take as parameters, this removes every literal in every
+//! A literal is as secret as a parameter, and a comment may quote one. The type therefore implements neither `Display` nor
+//! `Serialize`: code that shows or stores a text has to name a [`Disclosure`].
+//!
+//! | reader | disclosure |
+//! |---|---|
+//! | the statement's own session; the advisor, which plans and replays it | `Whole` |
+//! | `pg_stat_activity` and the server log, which have PostgreSQL's rules | `WithoutPasswords` |
+//! | the views of the advisor and of the history of plans | [`Disclosure::to_role`] |
+//! | the admin API and the audit log | `WithoutValues` |
+//!
+//! Unlike [`crate::shape()`], which extracts the values that a plan can take as parameters, this module removes every literal in every
 //! quoting, and never falls back to the original text.
 
 use std::borrow::Cow;
 use std::fmt::Write;
+use std::sync::Arc;
 
 use crate::keyword::Kw;
-use crate::lexer::tokenize;
-use crate::token::Tk;
+use crate::lexer::{Lexer, tokenize_with};
+use crate::token::{Tk, Token};
 
-/// Longest text that is shown whole, in bytes.
+/// The longest text that [`without_literals`] does not cut, in bytes.
 const MAX_WHOLE_BYTES: usize = 16 << 10;
-/// Bytes that are shown of a longer one.
+/// The bytes that it keeps of a longer one.
 const PREFIX_BYTES: usize = 1 << 10;
 
-/// The text with `$1` … in place of its literals, numbered after its own parameters. A long text is cut, and so is one with a
-/// lexical error such as an unterminated string; `…` marks the cut.
+/// The part of a [`StatementText`] that a reader gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disclosure {
+    /// The text as it was sent.
+    Whole,
+    /// The whole text, unless it contains the word "password", or both "subscription" and "connection". Such a text is shown
+    /// without values. The words count anywhere, because they may be inside the body of a DO block.
+    WithoutPasswords,
+    /// The text without comments, and with `$1` … in place of its literals. It ends with `…` at a lexical error.
+    WithoutValues,
+}
+
+impl Disclosure {
+    /// The disclosure to a role that may see that a statement has run. Even the statement's own role gets no values, because
+    /// sessions that share a role may keep secrets from each other.
+    pub fn to_role(is_superuser: bool) -> Self {
+        if is_superuser { Self::Whole } else { Self::WithoutValues }
+    }
+}
+
+/// See the module. Clones share the text.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct StatementText {
+    text: Arc<str>,
+    is_nonconforming: bool,
+}
+
+impl StatementText {
+    /// A text in which a backslash is an ordinary character of `'…'`.
+    pub fn new(text: impl Into<Arc<str>>) -> Self {
+        Self { text: text.into(), is_nonconforming: false }
+    }
+
+    /// A text of a session with `standard_conforming_strings = off`. The standard rules would end a string at `\'`, and show its rest.
+    pub fn nonconforming(text: impl Into<Arc<str>>) -> Self {
+        Self { text: text.into(), is_nonconforming: true }
+    }
+
+    /// The length of the whole text.
+    pub fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    /// Whether it is the text that [`StatementText::new`] makes of `text`.
+    pub fn is(&self, text: &str) -> bool {
+        !self.is_nonconforming && *self.text == *text
+    }
+
+    /// Whether [`Disclosure::WithoutPasswords`] hides its values.
+    pub fn may_have_password(&self) -> bool {
+        let bytes = self.text.as_bytes();
+        let has = |word: &str| bytes.windows(word.len()).any(|window| window.eq_ignore_ascii_case(word.as_bytes()));
+        has("password") || (has("subscription") && has("connection"))
+    }
+
+    /// The text for a reader. It is never shortened for its length.
+    pub fn show(&self, disclosure: Disclosure) -> Cow<'_, str> {
+        match disclosure {
+            Disclosure::Whole => Cow::Borrowed(&self.text),
+            Disclosure::WithoutPasswords if !self.may_have_password() => Cow::Borrowed(&self.text),
+            Disclosure::WithoutPasswords | Disclosure::WithoutValues => {
+                let lexer = Lexer::new(&self.text, 0);
+                let lexer = if self.is_nonconforming { lexer.nonconforming() } else { lexer };
+                Cow::Owned(redact(&self.text, lexer, Removed::Values))
+            }
+        }
+    }
+}
+
+/// Debug output reaches logs through the messages of panics, so it has no values.
+impl std::fmt::Debug for StatementText {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Debug::fmt(&self.show(Disclosure::WithoutValues), formatter)
+    }
+}
+
+/// The text as `pg_stat_statements` has it: with its comments, and with `$1` … in place of its literals, numbered after its own
+/// parameters. A long text is cut, and so is one with a lexical error such as an unterminated string; `…` marks the cut.
 pub fn without_literals(text: &str) -> String {
     let is_long = text.len() > MAX_WHOLE_BYTES;
     let text = if is_long { &text[..text.floor_char_boundary(PREFIX_BYTES)] } else { text };
-    let (tokens, error) = tokenize(text);
+    let mut shown = redact(text, Lexer::new(text, 0), Removed::Literals);
+    if is_long && !shown.ends_with('…') {
+        shown.push('…');
+    }
+    shown
+}
+
+/// The parts of a text that [`redact`] removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removed {
+    Literals,
+    /// The literals, the comments, and the unquoted values of an application's own settings.
+    Values,
+}
+
+fn redact(text: &str, lexer: Lexer<'_>, removed: Removed) -> String {
+    let (tokens, _) = tokenize_with(lexer);
     let parameters = tokens.iter().filter(|token| token.kind == Tk::Parameter);
     let mut number =
         parameters.filter_map(|token| token.text(text)[1..].parse::<u32>().ok()).max().map_or(0, u64::from);
-    let (mut shown, mut copied, mut follows_password) = (String::with_capacity(text.len()), 0, false);
-    for token in &tokens {
-        let is_literal = match token.kind {
+    let mut shown = String::new();
+    let mut copied = 0;
+    for (position, token) in tokens.iter().enumerate() {
+        let gap = &text[copied..token.start as usize];
+        copied = token.end as usize;
+        if token.kind == Tk::Error {
+            // An error in a UESCAPE clause begins after its string, which is in no token.
+            shown.push_str(&gap[..gap.len() - gap.trim_start().len()]);
+            shown.push('…');
+            break;
+        }
+        if removed == Removed::Literals || gap.trim_start().is_empty() {
+            shown.push_str(gap);
+        } else if position > 0 && token.kind != Tk::End {
+            // The comment may be all that separates two tokens.
+            shown.push(' ');
+        }
+        let before = &tokens[..position];
+        let is_hidden = match token.kind {
             Tk::String | Tk::Bits | Tk::Integer | Tk::Decimal => true,
-            // A password in double quotes is a common mistake.
-            Tk::QuotedName => follows_password,
-            Tk::Error => {
-                // An error in a UESCAPE clause begins after its string, which is in no token.
-                let gap = &text[copied..token.start as usize];
-                shown.push_str(&gap[..gap.len() - gap.trim_start().len()]);
-                break;
-            }
+            Tk::QuotedName if expects_password(before) => true,
+            Tk::Word | Tk::QuotedName | Tk::Keyword(_) => removed == Removed::Values && expects_custom_setting(before),
             _ => false,
         };
-        follows_password = matches!(token.kind, Tk::Keyword(Kw::Password | Kw::Connection));
-        shown.push_str(&text[copied..if is_literal { token.start } else { token.end } as usize]);
-        copied = token.end as usize;
-        if is_literal {
+        if is_hidden {
             number += 1;
             write!(shown, "${number}").expect("writing to a String cannot fail");
-        }
-    }
-    if is_long || error.is_some() {
-        shown.push('…');
-    }
-    shown
-}
-
-/// The whole text with `'…'` in place of each string, so without passwords, connection strings and the bodies of routines. It ends
-/// with `…` at a lexical error.
-pub fn without_strings(text: &str) -> String {
-    let (tokens, error) = tokenize(text);
-    let (mut shown, mut copied) = (String::new(), 0);
-    for token in tokens.iter().take_while(|token| token.kind != Tk::Error) {
-        if token.kind == Tk::String {
-            shown.push_str(&text[copied..token.start as usize]);
-            shown.push_str("'…'");
         } else {
-            shown.push_str(&text[copied..token.end as usize]);
+            shown.push_str(token.text(text));
         }
-        copied = token.end as usize;
-    }
-    if error.is_some() {
-        shown.push('…');
     }
     shown
 }
 
-/// The text as it is, or [`without_literals`] if it contains the word "password", or both "subscription" and "connection". They count
-/// anywhere, because they may be inside the body of a DO block.
-pub fn without_passwords(text: &str) -> Cow<'_, str> {
-    let has =
-        |word: &str| text.as_bytes().windows(word.len()).any(|window| window.eq_ignore_ascii_case(word.as_bytes()));
-    match has("password") || (has("subscription") && has("connection")) {
-        true => Cow::Owned(without_literals(text)),
-        false => Cow::Borrowed(text),
+/// Whether a password or a connection string follows these tokens. It is a common mistake to put one in double quotes.
+fn expects_password(before: &[Token]) -> bool {
+    before.last().is_some_and(|token| matches!(token.kind, Tk::Keyword(Kw::Password | Kw::Connection)))
+}
+
+/// Whether these tokens end like `SET LOCAL app.tenant =`. The word that follows is a string, although it has no quotes.
+fn expects_custom_setting(before: &[Token]) -> bool {
+    let Some((assignment, mut rest)) = before.split_last() else { return false };
+    if !matches!(assignment.kind, Tk::Eq | Tk::Keyword(Kw::To)) {
+        return false;
+    }
+    let mut is_qualified = false;
+    while let [qualifier @ .., Token { kind: Tk::Dot, .. }, _] = rest {
+        is_qualified = true;
+        rest = qualifier;
+    }
+    is_qualified && matches!(rest, [.., Token { kind: Tk::Keyword(Kw::Set | Kw::Local | Kw::Session), .. }, _])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_is_left_in_any_spelling() {
+        for (text, wanted) in [
+            ("SELECT 'a', E'b\\'', $x$c$x$, U&'d', X'1f', 1.5e3, $2", "SELECT $3, $4, $5, $6, $7, $8, $2"),
+            ("/* a /* b */ */ SELECT/**/a -- c\nFROM t; -- d", "SELECT a FROM t;"),
+            ("SELECT 'a' -- b\n'c'", "SELECT $1"),
+            ("SELECT a /* open", "SELECT a …"),
+            ("SELECT a /* b */ 'open", "SELECT a …"),
+            ("SET LOCAL app.a.b = first; SET app.c TO \"B\"", "SET LOCAL app.a.b = $1; SET app.c TO $2"),
+            ("SET work_mem = DEFAULT; SELECT t.a = b", "SET work_mem = DEFAULT; SELECT t.a = b"),
+        ] {
+            let text = StatementText::new(text);
+            assert_eq!(text.show(Disclosure::WithoutValues), wanted);
+            assert_eq!(format!("{text:?}"), format!("{wanted:?}"));
+        }
+        let escaped = StatementText::nonconforming(r"SELECT 'it\'s my \'key'");
+        assert_eq!(escaped.show(Disclosure::WithoutValues), "SELECT $1");
+    }
+
+    #[test]
+    fn only_the_form_of_pg_stat_statements_keeps_comments_and_is_cut() {
+        assert_eq!(without_literals("SELECT /* a */ 1 -- b"), "SELECT /* a */ $1 -- b");
+        let long = format!("SELECT {}last", "a, ".repeat(MAX_WHOLE_BYTES));
+        assert_eq!(without_literals(&long).len(), PREFIX_BYTES + "…".len());
+        assert_eq!(StatementText::new(long.as_str()).show(Disclosure::WithoutValues), long);
     }
 }

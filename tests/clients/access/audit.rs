@@ -30,6 +30,7 @@ fn logins_and_ddl_are_recorded_with_their_outcome_and_without_secrets() {
                   AS $$ BEGIN ALTER ROLE app PASSWORD 'hunter2'; END $$";
     admin(address, define, "");
     told(address, "", &["CREATE SUBSCRIPTION s CONNECTION 'hunter2' PUBLICATION p"]);
+    told(address, "", &["CREATE VIEW pin AS SELECT 271828 AS n", "ALTER ROLE app SET app.key = hunter2"]);
     let statements = [
         "SELECT f()",
         "GRANT postgres TO app",
@@ -62,7 +63,8 @@ fn logins_and_ddl_are_recorded_with_their_outcome_and_without_secrets() {
     let texts = records(&files, "audit/audit.log", "branch text");
     for expected in [
         "main GRANT postgres TO app",
-        "main CREATE SUBSCRIPTION s CONNECTION '…' PUBLICATION p",
+        "main CREATE SUBSCRIPTION s CONNECTION $1 PUBLICATION p",
+        "main CREATE VIEW pin AS SELECT $1 AS n",
         "trial CREATE SCHEMA tried",
     ] {
         assert!(texts.iter().any(|text| text == expected), "{expected}: {texts:#?}");

@@ -161,7 +161,8 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     let looking = Api { token: &reader, ..api };
     assert_eq!(sql(looking, Some(PASSWORD)).0, 403);
     let client = connect(&config(first.address("psql"))).await;
-    let sleeping = tokio::spawn(async move { client.batch_execute("SELECT 'private', pg_sleep(600)").await });
+    let sleeping =
+        tokio::spawn(async move { client.batch_execute("SELECT 'private', /* private */ pg_sleep(600)").await });
     let found = answer_with(looking, &format!("{main}/sessions"), "Sleep");
     let session = found["sessions"].as_array().unwrap().iter().find(|session| session["wait"] == "Sleep").unwrap();
     assert_eq!(session["statement"], "SELECT $1, pg_sleep($2)");

@@ -36,8 +36,6 @@ pub struct Candidate {
     pub method: &'static str,
     /// The keys as CREATE INDEX takes them. They call only built-in functions.
     pub keys: Vec<String>,
-    /// Whether a key has a constant of the statement.
-    pub has_constant: bool,
 }
 
 /// The state of a what-if plan.

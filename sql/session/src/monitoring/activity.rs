@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_catalog::{Database, Role};
+use alluvium_syntax::StatementText;
 use alluvium_types::functions::system::access::Encryption;
 use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;
@@ -68,7 +69,7 @@ pub struct SessionActivity {
 #[allow(missing_docs)]
 pub struct Now {
     pub state: ActivityState,
-    pub query: Arc<str>,
+    pub query: StatementText,
     pub query_started_us: i64,
     pub transaction_started_us: Option<i64>,
     pub application_name: Arc<str>,

@@ -1,6 +1,6 @@
 //! A view of a server from outside any session, for the console: sessions, locks and the sizes of tables.
 //!
-//! It shows names and numbers, and never a value of a row: statements are given without their literals.
+//! It shows names and numbers, and never a value of a row: the admin API gives statements without their values.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{Transaction, TransactionOptions};
 use alluvium_catalog::{Catalog, IndexColumn, POSTGRES_DATABASE_OID, Table};
 use alluvium_storage::TreeId;
+use alluvium_syntax::StatementText;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::quote_identifier;
 
@@ -25,10 +26,30 @@ pub struct RunningStatement {
     pub application: Arc<str>,
     /// `address:port` of the client; empty for a job.
     pub client: String,
-    /// The beginning of the statement, without literals.
-    pub text: String,
+    /// The beginning of the statement.
+    pub text: StatementText,
     /// Its wait event; `None` while it computes.
     pub wait: Option<Wait>,
+}
+
+/// The executions of a statement that clients have sent, with the work of nested statements.
+pub struct CountedStatement {
+    /// The OID of the role that has run it.
+    pub role: u32,
+    /// The OID of the database.
+    pub database: u32,
+    /// `pg_stat_statements.queryid`
+    pub id: i64,
+    /// The statement as `pg_stat_statements` has it.
+    pub text: StatementText,
+    /// The executions that have completed.
+    pub calls: i64,
+    /// The rows that they have returned or changed.
+    pub rows: i64,
+    /// Their time.
+    pub total_ms: f64,
+    /// The mean time of one.
+    pub mean_ms: f64,
 }
 
 /// A lock that is held or awaited.
@@ -86,20 +107,32 @@ pub struct TableStructure {
 impl Server {
     /// The statements that are running now. Cheap enough for sampling: reads neither the lock table nor a page.
     pub fn running_statements(&self) -> Vec<RunningStatement> {
-        // Thousands of sessions may wait in the same statement.
-        let mut redacted = hashbrown::HashMap::new();
         let running = self.activity.sessions().into_iter().filter_map(|session| {
-            let (query, application, wait) = {
+            let (text, application, wait) = {
                 let now = session.now.lock();
                 (now.state == ActivityState::Active)
                     .then(|| (now.query.clone(), now.application_name.clone(), session.interrupt.wait()))?
             };
-            let text =
-                redacted.entry(query).or_insert_with_key(|query| alluvium_syntax::without_literals(query)).clone();
             let (database, role, client) = (session.database.clone(), session.user.clone(), session.client.clone());
             Some(RunningStatement { database, role, application, client, text, wait })
         });
         running.collect()
+    }
+
+    /// The statistics of clients' statements since startup or the last reset.
+    pub fn statement_totals(&self) -> Vec<CountedStatement> {
+        let of_clients = self.statements.all().into_iter().filter(|totals| !totals.is_nested);
+        let counted = of_clients.map(|totals| CountedStatement {
+            role: totals.role,
+            database: totals.database,
+            id: totals.id,
+            text: StatementText::new(totals.text),
+            calls: totals.calls,
+            rows: totals.rows,
+            total_ms: totals.total_ms,
+            mean_ms: totals.mean_ms,
+        });
+        counted.collect()
     }
 
     /// OID and name of each database that accepts connections. May wait for pages.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use alluvium_catalog::PlanPeriod;
 use alluvium_settings::TrackedStatements;
+use alluvium_syntax::StatementText;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -195,7 +196,7 @@ impl PlanHistory {
                     role,
                     database,
                     statement_id,
-                    statement: plans.text.clone(),
+                    statement: StatementText::new(plans.text.clone()),
                     plan_id: plan.id,
                     previous_plan_id: *previous,
                     plan: plan.text.clone(),

@@ -3,13 +3,11 @@
 //! Parameter values are never logged. A statement that mentions a password is logged without its literals, and its error
 //! without the message, which may quote one.
 
-use std::borrow::Cow;
-
 use alluvium_base::error::SqlError;
 use alluvium_planner::ExplainOptions;
 use alluvium_settings::{LogSettings, StatementClass};
 use alluvium_syntax::ast::{Ddl, Dml, Statement};
-use alluvium_syntax::without_passwords;
+use alluvium_syntax::{Disclosure, StatementText};
 
 use crate::Session;
 use crate::statements::portal::State;
@@ -33,7 +31,7 @@ pub enum Request<'a> {
 /// A request in progress.
 pub(crate) struct LoggedRequest {
     phase: &'static str,
-    text: String,
+    text: StatementText,
     started_us: i64,
 }
 
@@ -55,7 +53,7 @@ impl Session {
                 Request::Bind(name) => ("bind", self.statements.get(name).map_or("", |named| named.prepared.text())),
                 Request::Execute(name) => ("execute", self.portal_text(name)),
             };
-            LoggedRequest { phase, text: clipped(text).to_owned(), started_us: (self.context.server.clock)() }
+            LoggedRequest { phase, text: self.logged_text(text), started_us: (self.context.server.clock)() }
         });
     }
 
@@ -67,7 +65,7 @@ impl Session {
         let is_slow = settings.min_duration_ms.is_some_and(|least_ms| duration_ms >= least_ms as f64);
         if is_slow || settings.durations {
             let event = format!("duration: {duration_ms:.3} ms ({})", request.phase);
-            self.write_log(&event, is_slow.then_some(request.text.as_str()));
+            self.write_log(&event, is_slow.then_some(&request.text));
         }
     }
 
@@ -76,21 +74,28 @@ impl Session {
         let text = self.logged.take().map(|request| request.text);
         if self.log_settings().errors {
             // The message may quote a part of the statement that is not at hand.
-            let is_safe = text.as_ref().is_some_and(|text| {
-                text.len() + 4 < MAX_LOGGED_BYTES && matches!(without_passwords(text), Cow::Borrowed(_))
-            });
+            let is_safe =
+                text.as_ref().is_some_and(|text| text.bytes() + 4 < MAX_LOGGED_BYTES && !text.may_have_password());
             let event = match is_safe {
                 true => format!("error {}: {:?}", error.code(), clipped(error.message())),
                 false => format!("error {}", error.code()),
             };
-            self.write_log(&event, text.as_deref());
+            self.write_log(&event, text.as_ref());
         }
     }
 
     /// Logs a statement that is about to run, if `log_statement` covers it.
     pub(crate) fn log_statement(&self, statement: &Statement, text: &str) {
         if self.log_settings().statements.is_some_and(|level| self.class_of(statement) <= level) {
-            self.write_log("statement", Some(clipped(text)));
+            self.write_log("statement", Some(&self.logged_text(text)));
+        }
+    }
+
+    fn logged_text(&self, text: &str) -> StatementText {
+        let text = clipped(text);
+        match self.context.has_nonconforming_escapes(text) {
+            true => StatementText::nonconforming(text),
+            false => StatementText::new(text),
         }
     }
 
@@ -124,11 +129,11 @@ impl Session {
         }
     }
 
-    fn write_log(&self, event: &str, text: Option<&str>) {
+    fn write_log(&self, event: &str, text: Option<&StatementText>) {
         if self.context.settings.lock().raw("log_min_messages") == "fatal" {
             return;
         }
-        let masked = text.map(without_passwords);
+        let masked = text.map(|text| text.show(Disclosure::WithoutPasswords));
         let session = &self.context.activity;
         tracing::info!(
             target: "statements",

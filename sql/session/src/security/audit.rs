@@ -1,19 +1,19 @@
 //! The records of the audit log: logins, DDL with its changes of privileges, and the ends of the transactions that ran it.
 //!
 //! A statement is recorded after it has run and before it can commit, and fails if the log refuses the record. Its text is printed
-//! from the syntax tree, so it has no comments, and its strings are left out. No setting of a session affects any of this.
+//! from the syntax tree, and its values are left out. No setting of a session affects any of this.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::Print;
 use alluvium_syntax::ast::Ddl;
+use alluvium_syntax::{Disclosure, Print, StatementText};
 use serde::Serialize;
 
 use crate::{Server, SessionContext};
 
-/// The longest text of a statement, without its strings. A longer one is refused: a cut could hide the part that matters.
+/// The longest text of a statement, without its values. A longer one is refused: a cut could hide the part that matters.
 const MAX_TEXT_BYTES: usize = 1 << 20;
 
 /// The destination of a server's records.
@@ -135,7 +135,8 @@ impl SessionContext {
             return run();
         }
         let (command, text) = describe();
-        let (command, text) = (command.as_str(), alluvium_syntax::without_strings(&text));
+        let command = command.as_str();
+        let text = StatementText::new(text).show(Disclosure::WithoutValues).into_owned();
         let oid = self.role();
         let role = &self.catalog()?.role(oid).map_or_else(|| oid.to_string(), |role| role.name.clone());
         let too_long = || {

@@ -195,7 +195,7 @@ impl Server {
             interrupt,
             now: Mutex::new(Now {
                 state: ActivityState::Idle,
-                query: Arc::from(""),
+                query: Default::default(),
                 query_started_us: now_us,
                 transaction_started_us: None,
                 application_name: Arc::from(application_name),

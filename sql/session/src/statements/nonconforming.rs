@@ -18,10 +18,15 @@ impl SessionContext {
         }
     }
 
+    /// Whether the setting may make a backslash in a text of the session an escape.
+    #[inline]
+    pub(crate) fn has_nonconforming_escapes(&self, text: &str) -> bool {
+        text.contains('\\') && self.settings.lock().raw("standard_conforming_strings") == "off"
+    }
+
     /// The result of `pg_get_viewdef` or the like, as the session will read it. A dump has the setting of the session that wrote it.
     pub(crate) fn printed_definition(&self, definition: Datum) -> Datum {
-        let is_off = || self.settings.lock().raw("standard_conforming_strings") == "off";
-        let text = definition.as_str().filter(|text| text.contains('\\') && is_off());
+        let text = definition.as_str().filter(|text| self.has_nonconforming_escapes(text));
         text.and_then(alluvium_syntax::with_doubled_backslashes).map_or(definition, Datum::text)
     }
 

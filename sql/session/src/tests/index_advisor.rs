@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_syntax::Disclosure;
+
 use super::{connect, connect_as, query, rows_and_tag, server_with_clock};
 use crate::{Advisor, Session, Verification};
 
@@ -94,7 +96,8 @@ fn values_and_advice_are_shown_only_to_those_who_may_see_the_statement() {
     assert_eq!(run(owner, samples), [format!("one|{{value}}|{settings}"), format!("one|NULL|{settings}")]);
     run(owner, "SELECT set_config('role', 'one', true) AS secret FROM parent LIMIT 1");
     for session in [&mut *watcher, &mut *one] {
-        assert_eq!(run(session, samples), ["one|NULL|NULL"; 2]);
+        assert_eq!(run(session, samples), [""; 0], "the key is a literal");
+        assert_eq!(run(session, &samples.replace("AS.*secre[t]", "^PREPARE")), ["one|NULL|NULL"; 2]);
         assert_eq!(advice(session), ["t USING btree (((doc ->> $1::text)))"]);
     }
     run(owner, "REVOKE SELECT ON t FROM one");
@@ -198,7 +201,9 @@ fn a_verification_only_reads_and_has_the_rights_of_each_role() {
     run(&mut connect_as(&owner.context.server, "one"), statements);
     assert_eq!(verify(owner, "CREATE INDEX ON public.t USING btree (a)").unwrap_err().code(), "42704");
     let verified = verify(owner, "CREATE INDEX ON public.t USING btree (b)").unwrap();
-    let outcome = |own: &crate::VerifiedStatement| format!("{}: {:?}", &own.text[..12], own.measured.as_ref().err());
+    let outcome = |own: &crate::VerifiedStatement| {
+        format!("{}: {:?}", &own.text.show(Disclosure::Whole)[..12], own.measured.as_ref().err())
+    };
     let mut outcomes: Vec<_> = verified.statements.iter().map(outcome).collect();
     outcomes.sort();
     let wanted = [
@@ -270,4 +275,29 @@ fn values_reach_no_other_role_through_a_definition_or_a_prepared_text() {
     let samples =
         run(&mut connect_as(&session.context.server, "one"), "SELECT s::text FROM alluvium_statement_samples s");
     assert!(!samples.concat().contains("secret"), "{samples:?}");
+}
+
+#[test]
+fn only_superusers_see_the_literals_and_comments_of_past_statements() {
+    let owner = &mut prepared();
+    let [sender, same_role, watcher] =
+        &mut ["one", "one", "watcher"].map(|role| connect_as(&owner.context.server, role));
+    run(sender, "SELECT id /* of mallory */ FROM t WHERE md5(name || 'pepper') = 'digest' AND id <> 987654321");
+    // Without a connection, a statement is counted when the next one begins.
+    run(sender, "SELECT");
+    for (view, column, seen_by_superusers) in [
+        ("alluvium_statement_samples", "query", &["mallory", "pepper", "digest", "987654321"][..]),
+        ("alluvium_missing_indexes", "concat(definition, statements)", &["mallory", "pepper"]),
+        ("alluvium_statement_plans", "concat(query, plan)", &["mallory"]),
+    ] {
+        let seen = |reader: &mut Session| {
+            let text = run(reader, &format!("SELECT {column} FROM {view}")).concat();
+            assert!(text.contains("md5"), "{view}: {text}");
+            Vec::from_iter(["mallory", "pepper", "digest", "987654321"].into_iter().filter(|word| text.contains(word)))
+        };
+        assert_eq!(seen(owner), seen_by_superusers, "{view}");
+        assert_eq!([seen(same_role), seen(watcher)], [[""; 0]; 2], "{view}");
+    }
+    let counted = run(watcher, "SELECT query FROM pg_stat_statements").concat();
+    assert!(counted.contains("/* of mallory */") && !counted.contains("pepper"), "{counted}");
 }

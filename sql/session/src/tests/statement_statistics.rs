@@ -33,7 +33,9 @@ fn nested_statements_count_apart_if_they_are_tracked() {
         }
         assert_eq!(query(&mut session, counted), expected, "{track}");
     }
-    assert!(server.statement_totals().iter().all(|totals| !totals.is_nested));
+    let of_clients = server.statements.all().iter().filter(|totals| !totals.is_nested).count();
+    assert!(of_clients < server.statements.all().len());
+    assert_eq!(server.statement_totals().len(), of_clients);
 }
 
 #[test]

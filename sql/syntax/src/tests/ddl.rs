@@ -153,6 +153,7 @@ fn connection_strings_are_not_shown() {
         "ALTER SUBSCRIPTION s CONNECTION \"postgres://u:secret@h\"",
         "do $$ begin alter subscription s connection 'postgres://u:secret@h'; end $$",
     ] {
-        assert!(!crate::without_passwords(text).contains("secret"), "{text}");
+        let statement = crate::StatementText::new(text);
+        assert!(!statement.show(crate::Disclosure::WithoutPasswords).contains("secret"), "{text}");
     }
 }

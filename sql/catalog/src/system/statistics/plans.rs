@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Datum;
 
 use crate::system::SystemContext;
@@ -26,8 +27,8 @@ pub struct PlanPeriod {
     pub database: Oid,
     /// `pg_stat_statements.queryid`.
     pub statement_id: i64,
-    /// The statement without literals.
-    pub statement: Arc<str>,
+    /// The statement as `pg_stat_statements` has it.
+    pub statement: StatementText,
     /// The fingerprint of the plan.
     pub plan_id: i64,
     /// The plan before it; `None` for the statement's first.
@@ -46,15 +47,16 @@ pub struct PlanPeriod {
     pub total_ms: f64,
 }
 
-/// Texts and identifiers are visible as in `pg_stat_statements`.
+/// Texts and identifiers are visible as in `pg_stat_statements`, but only superusers see comments.
 fn alluvium_statement_plans(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
+    let disclosure = Disclosure::to_role(context.catalog.is_superuser(reader));
     for period in (context.statement_plans)() {
         let visible = sees_all || context.catalog.acts_as(reader, period.role);
-        let query = if visible { &*period.statement } else { "<insufficient privilege>" };
+        let query = if visible { period.statement.show(disclosure) } else { "<insufficient privilege>".into() };
         row!(rows,
-            userid: period.role, dbid: period.database, queryid: visible.then_some(period.statement_id), query: query,
+            userid: period.role, dbid: period.database, queryid: visible.then_some(period.statement_id), query: &*query,
             planid: visible.then_some(period.plan_id), previous_planid: period.previous_plan_id.filter(|_| visible),
             plan: visible.then_some(&*period.plan), first_used: Datum::Timestamptz(period.first_used_us),
             last_used: Datum::Timestamptz(period.last_used_us), calls: period.calls, rows: period.rows,

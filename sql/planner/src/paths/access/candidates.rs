@@ -178,7 +178,7 @@ impl Planner<'_> {
         }
         let layout: Vec<ColumnId> = scan.columns().collect();
         let input: Vec<String> = scan.table.columns.iter().map(|column| quote_identifier(&column.name)).collect();
-        let (mut texts, mut has_constant) = (Vec::new(), false);
+        let mut texts = Vec::new();
         for Key { expr, options } in &keys {
             let lowered = self.lower(expr, &layout)?;
             let (subplans, eval) = (&|_: &_| String::new(), &self.context.eval);
@@ -189,13 +189,12 @@ impl Planner<'_> {
             } else {
                 format!("({text}){options}")
             });
-            has_constant |= expr.any(&|part| matches!(part, Scalar::Literal { .. }));
         }
         let mut table = scan.table.oid;
         while let Some(parent) = catalog.table(table).and_then(|found| found.partition_of()) {
             table = parent;
         }
-        Ok(Some(Candidate { table, method: method.name(), keys: texts, has_constant }))
+        Ok(Some(Candidate { table, method: method.name(), keys: texts }))
     }
 }
 

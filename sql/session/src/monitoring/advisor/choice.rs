@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use alluvium_base::error::Result;
 use alluvium_catalog::Oid;
 use alluvium_planner::what_if::{Candidate, IndexSize, Write, WriteKind};
+use alluvium_syntax::StatementText;
 use hashbrown::HashMap;
 
 use super::hypothetical::columns_of;
@@ -49,10 +50,8 @@ pub struct MissingIndex {
     pub schema: String,
     /// The name of that.
     pub table_name: String,
-    /// CREATE INDEX.
-    pub definition: String,
-    /// Whether the definition has a constant of a statement.
-    pub has_constant: bool,
+    /// CREATE INDEX. An expression in it may have a literal or a parameter's value of a statement.
+    pub definition: StatementText,
     /// The estimated time that it saves if all recommended indexes are built. Those of one plan share its gain equally.
     pub gain_ms: f64,
     /// That as a share of the workload's time.
@@ -70,8 +69,8 @@ pub struct MissingIndex {
 pub struct HelpedStatement {
     /// `pg_stat_statements.queryid`
     pub id: i64,
-    /// Its text without literals.
-    pub text: String,
+    /// Its text, as `pg_stat_statements` has it.
+    pub text: StatementText,
     /// Its executions.
     pub calls: i64,
     /// Its part of the index's gain.
@@ -252,8 +251,7 @@ impl<'a> Search<'a> {
                 table: table.oid,
                 schema: self.analysis.catalog.schema_name(table.schema).unwrap_or_default().to_owned(),
                 table_name: table.name.clone(),
-                definition: proposal.definition.clone(),
-                has_constant: proposal.candidate.has_constant,
+                definition: StatementText::new(proposal.definition.as_str()),
                 gain_ms,
                 gain_share: gain_ms / total_ms,
                 write_ms,

@@ -9,6 +9,7 @@
 //! # Invariants
 //!
 //! - A sample holds values of its statement. SQL shows it, and advice that follows from it, only to a role that may see the statement.
+//!   Only superusers see the values.
 //! - A recorded statement is bound, planned and replayed only as its own role, with its own settings.
 //! - The advisor runs a statement, or any code of a role, only in [`Advisor::verify`].
 
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::READ_ALL_STATS_OID;
+use alluvium_syntax::Disclosure;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::index_advice::AdviceCall;
 use alluvium_types::{Array, DataType, Datum, Row};
@@ -61,25 +63,22 @@ impl Runner {
         self.context.server.workload_of(&catalog, |role| sees_all || catalog.acts_as(reader, role))
     }
 
+    /// The part of those statements that it may see.
+    fn disclosure(&self) -> Result<Disclosure> {
+        Ok(Disclosure::to_role(self.context.catalog()?.is_superuser(self.context.role())))
+    }
+
     fn missing_rows(&self) -> Result<Vec<Row>> {
-        let is_superuser = self.context.catalog()?.is_superuser(self.context.role());
+        let disclosure = self.disclosure()?;
         let workload = self.visible_workload()?;
-        let has_parameters = |id: i64| {
-            let mut samples = workload.statements.iter().filter(|own| own.id == id).flat_map(|own| &own.samples);
-            samples.any(|sample| !sample.types.is_empty())
-        };
-        let row = |mut index: MissingIndex| {
-            // The constant may be the value of a parameter.
-            if index.has_constant && !is_superuser && index.statements.iter().any(|helped| has_parameters(helped.id)) {
-                index.definition = alluvium_syntax::without_literals(&index.definition);
-            }
+        let row = |index: MissingIndex| {
             let ids = index.statements.iter().map(|helped| Datum::Int8(helped.id));
-            let texts = index.statements.iter().map(|helped| Datum::text(&helped.text));
+            let texts = index.statements.iter().map(|helped| Datum::text(helped.text.show(disclosure)));
             vec![
                 Datum::Oid(index.table),
                 Datum::text(&index.schema),
                 Datum::text(&index.table_name),
-                Datum::text(&index.definition),
+                Datum::text(index.definition.show(disclosure)),
                 Datum::Float8(index.gain_ms),
                 Datum::Float8(index.gain_share),
                 Datum::Float8(index.write_ms),
@@ -109,9 +108,11 @@ impl Runner {
         Ok(self.unneeded_indexes(&workload)?.into_iter().map(row).collect())
     }
 
-    /// Only superusers see parameters and settings. Sessions that share a role may keep secrets from each other there.
+    /// Parameters and settings are shown with the literals, or not at all.
     fn sample_rows(&self) -> Result<Vec<Row>> {
-        let (mut rows, is_superuser) = (Vec::new(), self.context.catalog()?.is_superuser(self.context.role()));
+        let disclosure = self.disclosure()?;
+        let shows_values = disclosure == Disclosure::Whole;
+        let mut rows = Vec::new();
         for statement in &self.visible_workload()?.statements {
             for sample in &statement.samples {
                 let text = |value: &Option<String>| value.as_ref().map_or(Datum::Null, Datum::text);
@@ -120,9 +121,9 @@ impl Runner {
                 rows.push(vec![
                     Datum::Oid(statement.role),
                     Datum::Int8(statement.id),
-                    Datum::text(&sample.text),
-                    values.filter(|_| is_superuser).unwrap_or(Datum::Null),
-                    if is_superuser { array(DataType::TEXT, settings) } else { Datum::Null },
+                    Datum::text(sample.text.show(disclosure)),
+                    values.filter(|_| shows_values).unwrap_or(Datum::Null),
+                    if shows_values { array(DataType::TEXT, settings) } else { Datum::Null },
                 ]);
             }
         }

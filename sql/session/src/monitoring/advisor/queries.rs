@@ -12,6 +12,7 @@ use alluvium_planner::binder::Bound;
 use alluvium_planner::what_if::{self, Candidate, IndexChanges, Write, WriteKind};
 use alluvium_settings::Scope;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
+use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum, text};
@@ -259,7 +260,7 @@ impl<'a> Analysis<'a> {
     }
 
     fn bind(&self, sample: &TextSample, role: Oid, is_of_foreign_key: bool) -> Result<(BoundSample, Vec<Candidate>)> {
-        let parsed = parse_sample(&sample.text)?;
+        let parsed = parse_sample(&sample.text.show(Disclosure::Whole))?;
         self.runner.in_plan_context(&self.catalog, |context| {
             let hints = hinted_types(&sample.types, &context.eval)?;
             let context = PlanContext { parameter_hints: &hints, ..without_effects(context) };
@@ -336,7 +337,7 @@ fn search_of(child: &Table, key: &ForeignKey, catalog: &Catalog) -> TextSample {
     let conditions: Vec<String> = key.columns.iter().enumerate().map(condition).collect();
     let table = catalog.qualified_name(child.schema, &child.name);
     let text = format!("SELECT 1 FROM {table} WHERE {} FOR KEY SHARE", conditions.join(" AND "));
-    TextSample { text, types: Vec::new(), values: None, settings: own_settings() }
+    TextSample { text: StatementText::new(text), types: Vec::new(), values: None, settings: own_settings() }
 }
 
 fn rows_of(table: &Table) -> f64 {

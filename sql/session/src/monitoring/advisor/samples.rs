@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use alluvium_syntax::StatementText;
 use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -28,7 +29,7 @@ pub(crate) type Key = (u32, u32, i64);
 /// One execution.
 pub(crate) struct Sample {
     /// The statement with its literals, or the PREPARE that has made it.
-    pub text: String,
+    pub text: StatementText,
     pub types: Vec<DataType>,
     /// `None` if they were too large.
     pub values: Option<Arc<[Datum]>>,
@@ -140,7 +141,8 @@ impl Session {
         let (values, bytes) =
             if whole_bytes <= MAX_SAMPLE_BYTES { (Some(values), whole_bytes) } else { (None, bare_bytes) };
         if bytes <= MAX_SAMPLE_BYTES {
-            let (text, types) = (prepared.text().to_owned(), prepared.parameters.clone());
+            let text = StatementText::new(prepared.text());
+            let types = prepared.parameters.clone();
             server.samples.add(key, Sample { text, types, values, settings, taken_us, spent_us: call.spent_us, bytes });
         }
     }
@@ -152,7 +154,15 @@ mod tests {
 
     fn sample(taken_us: i64, spent_us: i64) -> Sample {
         let (types, settings) = (Vec::new(), Vec::new());
-        Sample { text: String::new(), types, values: None, settings, taken_us, spent_us, bytes: MAX_SAMPLE_BYTES }
+        Sample {
+            text: StatementText::default(),
+            types,
+            values: None,
+            settings,
+            taken_us,
+            spent_us,
+            bytes: MAX_SAMPLE_BYTES,
+        }
     }
 
     #[test]

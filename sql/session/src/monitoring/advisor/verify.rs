@@ -16,6 +16,7 @@ use alluvium_catalog::Oid;
 use alluvium_planner::plan::Node;
 use alluvium_settings::Scope;
 use alluvium_syntax::ast::Statement;
+use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
@@ -60,8 +61,8 @@ pub struct Measurement {
 pub struct VerifiedStatement {
     /// `pg_stat_statements.queryid`
     pub id: i64,
-    /// Its text without literals.
-    pub text: String,
+    /// Its text, as `pg_stat_statements` has it.
+    pub text: StatementText,
     /// Its recorded executions.
     pub calls: i64,
     /// Without and with the indexes, or the reason why it was not measured.
@@ -240,8 +241,8 @@ impl Advisor {
         }
         context.settings_changed();
         let runner = session.runner()?;
-        let prepared =
-            runner.prepare(parse_sample(&sample.text)?, &hinted_types(&sample.types, &context.eval_context())?)?;
+        let parsed = parse_sample(&sample.text.show(Disclosure::Whole))?;
+        let prepared = runner.prepare(parsed, &hinted_types(&sample.types, &context.eval_context())?)?;
         let values: Arc<[Datum]> = parse_values(values, &prepared.parameters, &context.eval_context())?.into();
         let plan = runner.locked_plan(&prepared, &values)?;
         let mut parts = Vec::new();

@@ -6,6 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_base::supervision::poll;
 use alluvium_base::usage::Counter;
 use alluvium_catalog::{Catalog, Oid};
+use alluvium_syntax::StatementText;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, text};
 use serde::{Deserialize, Serialize};
@@ -32,8 +33,9 @@ pub struct Workload {
 pub(super) struct RecordedStatement {
     pub role: Oid,
     pub id: i64,
-    /// Without literals.
-    pub text: String,
+    /// As `pg_stat_statements` has it.
+    #[serde(with = "whole_text")]
+    pub text: StatementText,
     pub calls: i64,
     pub rows: i64,
     pub total_us: i64,
@@ -44,10 +46,25 @@ pub(super) struct RecordedStatement {
 /// A [`Sample`] with the OIDs of its types, and its values as text in the default formats.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct TextSample {
-    pub text: String,
+    #[serde(with = "whole_text")]
+    pub text: StatementText,
     pub types: Vec<Oid>,
     pub values: Option<Vec<Option<String>>>,
     pub settings: Vec<(String, String)>,
+}
+
+/// The serialized form of a text. It is whole, because another compute plans the statement; a workload travels only encrypted.
+mod whole_text {
+    use alluvium_syntax::{Disclosure, StatementText};
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(text: &StatementText, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&text.show(Disclosure::Whole))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<StatementText, D::Error> {
+        String::deserialize(deserializer).map(StatementText::new)
+    }
 }
 
 impl TextSample {
@@ -123,7 +140,7 @@ impl Server {
             add_samples(&mut samples, kept.iter().map(|sample| TextSample::of(sample, &eval)));
             if !samples.is_empty() {
                 let (role, id, calls, rows) = (totals.role, totals.id, totals.calls, totals.rows);
-                let (text, total_us) = (totals.text.to_string(), (totals.total_ms * 1e3).round() as i64);
+                let (text, total_us) = (totals.text, (totals.total_ms * 1e3).round() as i64);
                 statements.push(RecordedStatement { role, id, text, calls, rows, total_us, samples });
             }
             if statements.len() == MAX_STATEMENTS {

@@ -9,6 +9,7 @@ use alluvium_catalog::{Catalog, Oid, Subscription, Table};
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, QualifiedName, Statement, Truncate};
+use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Row;
 
 use super::{Applier, violation};
@@ -28,7 +29,13 @@ impl Applier {
         let before = runner.context.catalog()?;
         let role = permitted_role(&self.worker.subscription, row, &before)?;
         run(&runner, role, row).map_err(|error| {
-            let shown = &row.statement[..row.statement.floor_char_boundary(SHOWN_BYTES)];
+            // The server log gets this error, so it has the log's rule.
+            let text = match is_nonconforming(row) {
+                true => StatementText::nonconforming(row.statement.as_str()),
+                false => StatementText::new(row.statement.as_str()),
+            };
+            let shown = text.show(Disclosure::WithoutPasswords);
+            let shown = &shown[..shown.floor_char_boundary(SHOWN_BYTES)];
             let detail = error.fields().detail.as_ref().map(|detail| format!("{detail}\n")).unwrap_or_default();
             error.with_detail(format!("{detail}The replicated statement was: {shown}"))
         })?;
@@ -87,9 +94,12 @@ fn permitted_role(subscription: &Subscription, row: &DdlRow, catalog: &Catalog) 
     Err(refused(format!("permission denied to execute replicated DDL as role \"{name}\"")))
 }
 
+fn is_nonconforming(row: &DdlRow) -> bool {
+    row.settings.get("standard_conforming_strings").is_some_and(|value| value == "off")
+}
+
 fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
-    let is_nonconforming = row.settings.get("standard_conforming_strings").is_some_and(|value| value == "off");
-    let converted = is_nonconforming.then(|| alluvium_syntax::with_escape_strings(&row.statement)).flatten();
+    let converted = is_nonconforming(row).then(|| alluvium_syntax::with_escape_strings(&row.statement)).flatten();
     let text = converted.as_deref().unwrap_or(&row.statement);
     let parsed = alluvium_syntax::parse(text)?;
     let unexpected = || violation("expected one DDL statement of a kind that is published");
