@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_literal;
 use sha2::{Digest, Sha256};
 
 use crate::{Address, failure, fence};
@@ -15,11 +16,24 @@ pub struct Definition {
     pub kind: String,
     /// Its type and name. No other definition of a dump has the same.
     pub label: String,
+    /// The owner of the object, or of the table that it is a part of. Extensions, casts, roles and jobs have none.
+    pub owner: Option<String>,
     /// The statements.
     pub sql: String,
 }
 
 impl Definition {
+    /// The statements for the target. A definition can call its owner's functions, which must not get the rights of the importing
+    /// role. Those rights still permit the statements, because an owner need not be able to create its objects.
+    pub(crate) fn script(&self) -> String {
+        let Some(owner) = &self.owner else { return self.sql.clone() };
+        format!("SET alluvium.ddl_owner = {};\n{};\nRESET alluvium.ddl_owner", escape_literal(owner), self.sql)
+    }
+
+    fn is_about_schema(&self) -> bool {
+        self.kind == "SCHEMA" || self.label.starts_with("ACL SCHEMA ")
+    }
+
     pub(crate) fn builds_index(&self) -> bool {
         ["INDEX", "CONSTRAINT"].contains(&self.kind.as_str())
     }
@@ -57,10 +71,12 @@ pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<
     let own = format!(" {}", fence::TRIGGER);
     definitions.retain(|definition| !(definition.kind == "TRIGGER" && definition.label.ends_with(&own)));
     definitions.retain(|definition| !(follows_ddl && definition.label.starts_with("EVENT TRIGGER alluvium_ddl_")));
+    // An owner's functions may need USAGE on a schema while the objects are created, and a dump has all privileges at its end.
+    definitions.sort_by_key(|definition| !definition.is_about_schema());
     Ok(definitions)
 }
 
-/// Divides a script at the comments that introduce its objects.
+/// Divides a script at the comments that introduce its objects. `None` if it is malformed or ambiguous.
 pub fn split(mut script: &str) -> Option<Vec<Definition>> {
     let (mut definitions, mut counts) = (Vec::<Definition>::new(), BTreeMap::<String, usize>::new());
     while !script.is_empty() {
@@ -69,9 +85,15 @@ pub fn split(mut script: &str) -> Option<Vec<Definition>> {
         let (line, rest) = script.split_at(length);
         script = rest;
         if let Some(header) = line.strip_prefix("-- Name: ") {
+            let (header, owner) = header.trim_end_matches('\n').split_once("; Owner: ")?;
+            // The names in this line are not quoted, so one of them could pass another role off as the owner.
+            if owner.contains("; Owner: ") {
+                return None;
+            }
+            let owner = Some(owner.to_owned()).filter(|owner| !["", "-"].contains(&owner.as_str()));
             let (name, header) = header.rsplit_once("; Type: ")?;
-            let (kind, header) = header.split_once("; Schema: ")?;
-            let mut label = match header.split_once("; Owner: ")?.0 {
+            let (kind, schema) = header.split_once("; Schema: ")?;
+            let mut label = match schema {
                 "-" => format!("{kind} {name}"),
                 schema => format!("{kind} {schema}.{name}"),
             };
@@ -80,7 +102,7 @@ pub fn split(mut script: &str) -> Option<Vec<Definition>> {
             if *count > 1 {
                 label = format!("({count}) {label}");
             }
-            definitions.push(Definition { kind: kind.to_owned(), label, sql: String::new() });
+            definitions.push(Definition { kind: kind.to_owned(), label, owner, sql: String::new() });
         } else if !is_skipped && let Some(definition) = definitions.last_mut() {
             definition.sql += line;
         }

@@ -22,7 +22,9 @@ pub(crate) fn read(source: &mut Server) -> Result<Vec<Definition>> {
              VALUES (%s, %L, %L, %L, %L, %L, %L)', jobid, schedule, command, nodename, username, active, jobname)
          FROM cron.job WHERE database = current_database()",
     )?;
-    rows.iter().map(|row| Ok(Definition { kind: "JOB".to_owned(), label: row.parse(0)?, sql: row.parse(1)? })).collect()
+    rows.iter()
+        .map(|row| Ok(Definition { kind: "JOB".to_owned(), label: row.parse(0)?, owner: None, sql: row.parse(1)? }))
+        .collect()
 }
 
 /// Replaces the target's jobs by those of the source. The sequence is never set back.

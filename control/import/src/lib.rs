@@ -13,6 +13,7 @@
 //!   every commit of the other (`control/import/src/commands/switch.rs`).
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
+//! - Each definition of the source is created as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
 //! - No password is in the state, in a message, or in the arguments of a process.
 
 mod address;

@@ -26,6 +26,31 @@ pub(crate) fn attempt(target: &mut Server, sql: &str) -> Result<Result<Vec<SqlEr
     Ok(outcome)
 }
 
+/// The errors for the roles as which the target must not create these definitions.
+pub(crate) fn check_owners(
+    source: &mut Server,
+    target: &mut Server,
+    definitions: &[Definition],
+) -> Result<Vec<Finding>> {
+    // A server that lacks the setting fails here. It would take SET for that of a custom setting, and run all as the superuser.
+    target.run("SHOW alluvium.ddl_owner")?;
+    let error = |role: &str, message: &str| Finding::new(Level::Error, &format!("ROLE {role}"), message);
+    let misprinted = source.names("SELECT rolname FROM pg_roles WHERE rolname = '-' OR rolname ~ '[\\r\\n]'")?;
+    let mut findings = Vec::from_iter(
+        misprinted.iter().map(|role| error(role, "cannot be told from other owners in a dump; rename it")),
+    );
+    // The user of the command has the rights of both importing roles. That of a managed service is often an ordinary `postgres`.
+    let trusted = source.names("SELECT rolname FROM pg_roles WHERE rolsuper OR rolname = current_user")?;
+    for role in target.names("SELECT rolname FROM pg_roles WHERE rolsuper")?.difference(&trusted) {
+        if definitions.iter().any(|definition| definition.owner.as_ref() == Some(role)) {
+            let message = "owns objects, and is a superuser only at the target, where their code would run as one; \
+                           import as this role, or rename it on one side";
+            findings.push(error(role, message));
+        }
+    }
+    Ok(findings)
+}
+
 /// Tries all definitions in an open transaction, and notes in the plan which of them are late or refused.
 pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &mut Plan) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
@@ -38,7 +63,7 @@ pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &m
             if plan.late.contains(label) != is_late {
                 continue;
             }
-            match attempt(scratch, &definition.sql)? {
+            match attempt(scratch, &definition.script())? {
                 Ok(notices) => {
                     findings.extend(notices.iter().map(|notice| Finding::new(Level::Warning, label, notice.message())))
                 }
@@ -64,7 +89,7 @@ fn naming(label: &str, error: &SqlError) -> SqlError {
 }
 
 pub(crate) fn create(target: &mut Server, definition: &Definition) -> Result<()> {
-    target.run(&definition.sql).map_err(|error| naming(&definition.label, &error))
+    target.run(&definition.script()).map_err(|error| naming(&definition.label, &error))
 }
 
 /// Creates an object in a transaction of its own, unless an earlier command has done so.

@@ -97,8 +97,11 @@ pub struct DdlContext<'a> {
     pub changes: &'a Mutex<CatalogChanges>,
     /// The session's database.
     pub database: Oid,
-    /// The role whose rights count (`current_user`).
+    /// The role whose rights count.
     pub role: Oid,
+    /// The role that owns new objects, and that the session runs functions as (`current_user`). It differs from `role` only while a
+    /// superuser restores the definitions of another role.
+    pub creator: Oid,
     /// The role that the session belongs to (`session_user`).
     pub session_role: Oid,
     /// Effective search path, `$user` resolved. New objects go to its first existing schema.

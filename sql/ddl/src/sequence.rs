@@ -147,7 +147,7 @@ impl DdlTransaction<'_> {
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
         let oid = self.allocate_oid_in(schema)?;
         let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
-        let (owner, state) = (table.map_or(self.context.role, |table| table.owner), u64::from(oid));
+        let (owner, state) = (table.map_or(self.context.creator, |table| table.owner), u64::from(oid));
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;
         Ok(oid)
     }

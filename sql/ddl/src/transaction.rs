@@ -438,6 +438,12 @@ impl<'a> DdlTransaction<'a> {
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, "the current role has been dropped"))
     }
 
+    /// The role of [`DdlContext::creator`].
+    pub fn creator(&self) -> Result<Arc<Role>> {
+        let role = self.catalog.role(self.context.creator).cloned();
+        role.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, "the current role has been dropped"))
+    }
+
     /// 42501 unless the role is the owner (or a member of it) or a superuser.
     pub fn require_owner(&self, owner: Oid, kind: &str, name: &str) -> Result<()> {
         if self.catalog.acts_as(self.context.role, owner) {

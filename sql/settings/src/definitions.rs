@@ -63,6 +63,9 @@ pub(super) fn changes_plans(name: &str) -> bool {
 /// The name of the setting by which a session reads the past.
 pub const AS_OF: &str = "alluvium.as_of";
 
+/// The name of the setting by which a superuser restores the definitions of another role.
+pub const DDL_OWNER: &str = "alluvium.ddl_owner";
+
 /// Settings with their full effect, sorted by name.
 const OWN: &[Definition] = &[
     user(
@@ -79,6 +82,13 @@ const OWN: &[Definition] = &[
         "Whether large queries use the columnar engine: never, when a columnar copy is ready, or always, building \
          the copy first if needed.",
     ),
+    superuser(user(
+        DDL_OWNER,
+        Kind::Text,
+        "",
+        "A role for which a superuser's DDL is run: it owns the new objects, and functions run as it in a \
+         security-restricted operation.",
+    )),
     user(
         "alluvium.distributed",
         Kind::Enum(&["off", "on", "force"]),

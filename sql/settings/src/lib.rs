@@ -35,7 +35,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
-pub use definitions::{AS_OF, DEFINITIONS};
+pub use definitions::{AS_OF, DDL_OWNER, DEFINITIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;

@@ -84,6 +84,7 @@ impl Engine {
                 changes: &Mutex::<CatalogChanges>::default(),
                 database: POSTGRES_DATABASE_OID,
                 role: BOOTSTRAP_ROLE_OID,
+                creator: BOOTSTRAP_ROLE_OID,
                 session_role: BOOTSTRAP_ROLE_OID,
                 search_path: &search_path,
                 path_names_temporary: false,

@@ -37,6 +37,7 @@ impl Database {
                 changes: &Mutex::<CatalogChanges>::default(),
                 database: POSTGRES_DATABASE_OID,
                 role: BOOTSTRAP_ROLE_OID,
+                creator: BOOTSTRAP_ROLE_OID,
                 session_role: BOOTSTRAP_ROLE_OID,
                 search_path: &["public".to_owned()],
                 path_names_temporary: false,

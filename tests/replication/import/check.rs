@@ -84,3 +84,31 @@ fn verify_names_rows_and_abort_leaves_nothing() {
     assert_eq!(run(import.target, DATABASES), "alluvium_import");
     import.fails(&["status"], &["there is no import"]);
 }
+
+#[test]
+fn definitions_run_code_only_as_their_owners() {
+    let import = Move::new("postgres", "app");
+    // The owner `keeper` can create nothing. At the target, the function fails every statement that runs it as another role.
+    run(
+        import.source,
+        "CREATE ROLE keeper; CREATE SCHEMA kept; GRANT USAGE ON SCHEMA kept TO keeper; CREATE SCHEMA closed;
+         CREATE FUNCTION kept.guard(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+             IF version() ~ 'Alluvium' AND current_user <> 'keeper' THEN RAISE 'runs as %', current_user; END IF;
+             RETURN kept.yes();
+         END $$;
+         CREATE FUNCTION kept.yes() RETURNS bool LANGUAGE sql AS 'SELECT true'; CREATE DOMAIN kept.d AS int CHECK (kept.yes());
+         ALTER DOMAIN kept.d ADD CHECK (kept.guard(VALUE)); CREATE TYPE kept.c AS (x kept.d);
+         CREATE TABLE kept.t (id int PRIMARY KEY, c kept.c DEFAULT '(1)'); INSERT INTO kept.t VALUES (1, NULL);
+         CREATE POLICY p ON kept.t USING (c = '(2)'::kept.c); CREATE VIEW kept.v AS SELECT '(3)'::kept.c AS c;
+         CREATE TABLE closed.numbered (id serial PRIMARY KEY, customer int REFERENCES customers);
+         ALTER TABLE kept.t OWNER TO keeper; ALTER VIEW kept.v OWNER TO keeper; ALTER TABLE closed.numbered OWNER TO keeper;
+         ALTER DOMAIN kept.d OWNER TO keeper; ALTER TYPE kept.c OWNER TO keeper; ALTER FUNCTION kept.guard OWNER TO keeper",
+    );
+    run(import.target, "CREATE ROLE keeper SUPERUSER");
+    import.fails(&START, &["error: ROLE keeper: owns objects, and is a superuser only at the target"]);
+    run(import.target, "DROP ROLE keeper");
+    import.ctl(&START);
+    let owners = "SELECT relname, relowner::regrole FROM pg_class
+        WHERE relnamespace IN ('kept'::regnamespace, 'closed'::regnamespace) AND relkind <> 'c' ORDER BY relname COLLATE \"C\"";
+    assert_eq!(import.at_target(owners), run(import.source, owners));
+}

@@ -19,6 +19,15 @@ fn a_script_is_divided_only_outside_quotes() {
 }
 
 #[test]
+fn a_name_cannot_pass_for_an_owner() {
+    let owner =
+        |rest: &str| split(&format!("-- Name: t; Type: TABLE; {rest}\n")).map(|mut found| found.remove(0).owner);
+    assert_eq!(owner("Schema: s; Owner: o "), Some(Some("o ".to_owned())));
+    assert_eq!(owner("Schema: -; Owner: -"), Some(None));
+    assert_eq!(owner("Schema: s; Owner: o; Type: T; Schema: s; Owner: postgres"), None);
+}
+
+#[test]
 fn the_rate_counts_from_the_first_sample() {
     let mut meter = Meter::new(rows);
     let begun = Instant::now();

@@ -218,6 +218,11 @@ impl<'a> Check<'a> {
         }
         match dump::read(&context.source, self.source.version, false) {
             Ok(dumped) => {
+                let refusals = schema::check_owners(&mut self.source, &mut scratch, &dumped)?;
+                if !refusals.is_empty() {
+                    self.findings.extend(refusals);
+                    return scratch.run("ROLLBACK");
+                }
                 definitions.extend(dumped);
                 definitions.extend(jobs::read(&mut self.source)?);
                 self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);

@@ -126,6 +126,10 @@ impl Import<'_> {
     /// Creates all that precedes the rows, in one transaction with the target's fence.
     fn create_tables(&mut self) -> Result<()> {
         let dumped = self.dump()?;
+        // The source may have changed since the check.
+        if let Some(refusal) = schema::check_owners(&mut self.source, &mut self.target, &dumped)?.first() {
+            return Err(failure(format!("{}: {}", refusal.object, refusal.message)));
+        }
         self.state.plan.definitions = dump::hashes(&dumped);
         self.state.enter(Step::Schema)?;
         let (target, plan, name) = (&mut self.target, &self.state.plan, &self.state.name);

@@ -97,7 +97,8 @@ fn install(work: &mut DdlTransaction<'_>, available: &AvailableExtension, statem
 pub(super) fn run_in_script(work: &mut DdlTransaction<'_>, context: &DdlContext<'_>, statement: &Ddl) -> Result<()> {
     // An evaluation context keeps the first catalog that it has read.
     let eval = Arc::new(EvalContext { known_catalog: OnceLock::new(), ..EvalContext::clone(context.eval) });
-    let own = DdlContext { eval: &eval, spill_space: context.spill_space.clone(), ..*context };
+    // A script may define what only a superuser may own.
+    let own = DdlContext { eval: &eval, creator: context.role, spill_space: context.spill_space.clone(), ..*context };
     crate::dispatch(statement, &mut DdlTransaction::new(&own, work.step)?)?;
     work.next_step(StatementMode::Write)
 }

@@ -11,7 +11,7 @@ use crate::transaction::DdlTransaction;
 
 /// CREATE SCHEMA.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) -> Result<()> {
-    let role = statement.owner.as_ref().map_or_else(|| work.current_role().cloned(), |owner| work.role(owner))?;
+    let role = statement.owner.as_ref().map_or_else(|| work.creator(), |owner| work.role(owner))?;
     let (name, owner) = (statement.name.as_ref().map_or(&role.name, |name| &name.name).clone(), role.oid);
     work.require_create_in_database(work.context.role)?;
     work.require_new_owner(owner, 0)?;
@@ -33,7 +33,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) ->
 fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elements: &[Ddl]) -> Result<()> {
     let search_path = [&[name.to_owned()][..], work.context.search_path].concat();
     let spill_space = work.context.spill_space.clone();
-    let context = DdlContext { search_path: &search_path, role: owner, spill_space, ..*work.context };
+    let context = DdlContext { search_path: &search_path, role: owner, creator: owner, spill_space, ..*work.context };
     let mut ranked = Vec::new();
     for element in elements {
         // PostgreSQL's order: each kind may build on those before it.

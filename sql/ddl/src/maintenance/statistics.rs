@@ -59,7 +59,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateStatistics
         oid: work.allocate_oid_in(table.oid)?,
         schema,
         name,
-        owner: work.context.role,
+        owner: work.context.creator,
         kinds: Vec::new(),
         columns: Vec::new(),
         expressions: Vec::new(),
@@ -305,7 +305,7 @@ impl DdlTransaction<'_> {
             parts.push("expr");
         }
         let (oid, name) = (self.allocate_oid_in(table.oid)?, self.free_statistics_name(table, &parts)?);
-        let (schema, owner) = (table.schema, self.context.role);
+        let (schema, owner) = (table.schema, self.context.creator);
         Ok(StatisticsObject { oid, schema, name, owner, columns, expressions, target: None, ..object.clone() })
     }
 

@@ -245,7 +245,7 @@ impl DdlTransaction<'_> {
             oid: 0,
             schema: self.relation_schema(&name, false)?,
             name: name.name,
-            owner: self.context.role,
+            owner: self.context.creator,
             kind,
             language: Language::Internal,
             parameters: Vec::new(),

@@ -37,7 +37,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     };
     let oid = work.allocate_oid_in(schema)?;
     let mut table = Table::new(oid, schema, name, Vec::new(), work.create_tree_in(schema)?);
-    table.owner = work.context.role;
+    table.owner = work.context.creator;
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged && statement.partition_by.is_none();
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;

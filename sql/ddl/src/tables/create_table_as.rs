@@ -39,9 +39,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     else {
         return Ok(None);
     };
-    let plan = work.snapshot_plan(query, work.context.role)?;
+    let plan = work.snapshot_plan(query, work.context.creator)?;
     let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
-    table.owner = work.context.role;
+    table.owner = work.context.creator;
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;

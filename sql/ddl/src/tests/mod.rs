@@ -98,6 +98,7 @@ impl Session {
             changes,
             database: POSTGRES_DATABASE_OID,
             role: self.role,
+            creator: self.role,
             session_role: self.role,
             search_path: &self.search_path,
             path_names_temporary: false,

@@ -38,9 +38,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     columns.iter().try_for_each(|(_, data_type)| work.require_type_usage(*data_type))?;
 
     let populated = statement.with_data;
-    let plan = if populated { Some(work.snapshot_plan(&query, work.context.role)?) } else { None };
+    let plan = if populated { Some(work.snapshot_plan(&query, work.context.creator)?) } else { None };
     let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
-    (table.owner, table.options) = (work.context.role, options);
+    (table.owner, table.options) = (work.context.creator, options);
     table.materialized = Some(Materialized { query: definition, populated });
     for (name, data_type) in columns {
         add_column(&mut table, Column::new(name, data_type))?;

@@ -72,7 +72,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
             oid: work.allocate_oid_in(schema)?,
             schema,
             name: name.name,
-            owner: work.context.role,
+            owner: work.context.creator,
             columns,
             origins,
             collations,

@@ -62,6 +62,7 @@ impl Runner {
         let path_names_temporary =
             self.context.settings.lock().typed().search_path.iter().any(|name| name == "pg_temp");
         let (work_mem_bytes, spill_space) = self.context.work_space();
+        let role = self.context.role();
         let context = DdlContext {
             transaction: &self.transaction,
             runner: Some(&runner),
@@ -69,7 +70,8 @@ impl Runner {
             manager: &self.context.server.catalogs,
             changes: &self.context.changes,
             database: self.context.database,
-            role: self.context.role(),
+            role,
+            creator: role,
             session_role: self.context.session_role(),
             search_path: &search_path,
             path_names_temporary,

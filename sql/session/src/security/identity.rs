@@ -3,7 +3,9 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid, Privilege};
-use alluvium_settings::{AS_OF, Context as SettingContext, Definition, Scope, SettingRole, Settings, assignment};
+use alluvium_settings::{
+    AS_OF, Context as SettingContext, DDL_OWNER, Definition, Scope, SettingRole, Settings, assignment,
+};
 use alluvium_syntax::ast::{OptionValue, SettingValue};
 use alluvium_types::text_search::objects::DEFAULT_SETTING;
 
@@ -105,6 +107,23 @@ impl SessionContext {
     /// Runs a security-restricted operation as `owner`. It cannot change the role, and other settings are restored at its end.
     pub(crate) fn restricted<T>(&self, owner: Oid, run: impl FnOnce() -> Result<T>) -> Result<T> {
         self.with_restriction(owner, true, run)
+    }
+
+    /// The role that `alluvium.ddl_owner` names, if the setting applies. 42704 if there is no such role.
+    ///
+    /// It applies only to a superuser, since another role could act as the owner through it. It does not apply inside a SECURITY
+    /// DEFINER routine or a restricted operation, which have chosen their role themselves.
+    pub(crate) fn ddl_owner(&self) -> Result<Option<Oid>> {
+        let name = self.settings.lock().raw(DDL_OWNER).to_owned();
+        if name.is_empty() || self.frames.role().is_some() {
+            return Ok(None);
+        }
+        let catalog = self.catalog()?;
+        if !catalog.is_superuser(self.role()) {
+            return Ok(None);
+        }
+        let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
+        Ok(Some(catalog.role_by_name(&name).ok_or_else(missing)?.oid))
     }
 
     /// As [`SessionContext::restricted`], for the maintenance of a table. A caller without the owner's rights must not choose the

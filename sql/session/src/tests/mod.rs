@@ -2,6 +2,7 @@
 
 mod auto_analyze;
 mod barriers;
+mod ddl_owner;
 mod estimates;
 mod hypothetical_indexes;
 mod index_advisor;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{DdlEvent, Oid};
-use alluvium_ddl::DdlEffects;
+use alluvium_ddl::{DdlContext, DdlEffects};
 use alluvium_planner::binder::VariableValues;
 use alluvium_syntax::ast::Ddl;
 use alluvium_types::Row;
@@ -29,11 +29,24 @@ impl Runner {
         source: &str,
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
-        self.context.audit_ddl(statement, || self.execute_with_event_triggers(statement, source, variables))
+        self.context.audit_ddl(statement, || {
+            let caller = self.context.role();
+            let execute = || self.execute_with_event_triggers(caller, statement, source, variables);
+            match self.context.ddl_owner()? {
+                Some(owner) => self.context.restricted(owner, execute),
+                None => execute(),
+            }
+        })
+    }
+
+    /// Runs DDL with the privileges of `caller`. Statements that its functions run have only those of the current role.
+    fn with_ddl_of<T>(&self, caller: Oid, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+        self.with_ddl(|context| run(&DdlContext { role: caller, spill_space: context.spill_space.clone(), ..*context }))
     }
 
     fn execute_with_event_triggers(
         &self,
+        caller: Oid,
         statement: &Ddl,
         source: &str,
         variables: Option<VariableValues<'_>>,
@@ -43,14 +56,14 @@ impl Runner {
             return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
         }
         if !self.may_fire_event_triggers(statement)? {
-            return self.with_ddl(|context| {
+            return self.with_ddl_of(caller, |context| {
                 alluvium_ddl::execute_with(statement, source, variables, context).map(|tag| tag.0)
             });
         }
         let command = statement.tag();
         self.fire_event_triggers(DdlEvent::Start, &command, Arc::default())?;
         let (tag, effects) =
-            self.with_ddl(|context| alluvium_ddl::execute_journaled(statement, source, variables, context))?;
+            self.with_ddl_of(caller, |context| alluvium_ddl::execute_journaled(statement, source, variables, context))?;
         let effects = Arc::new(effects);
         if !effects.dropped.is_empty() {
             self.fire_event_triggers(DdlEvent::Drop, &command, effects.clone())?;

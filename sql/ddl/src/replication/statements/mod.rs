@@ -226,8 +226,8 @@ impl DdlTransaction<'_> {
             .iter()
             .filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX) && !name.is_empty());
         settings.insert("search_path".to_owned(), Vec::from_iter(path.map(|name| quote_identifier(name))).join(", "));
-        let (role, is_superuser) =
-            (self.current_role()?.name.clone(), self.catalog.can_become_superuser(self.context.role));
+        let role = self.creator()?.name.clone();
+        let is_superuser = self.catalog.can_become_superuser(self.context.creator);
         let row = DdlRow { role, is_superuser, settings, statement, transaction_time_us: None };
         match TableCapture::for_ddl(self.catalog.ddl_table()?, &self.catalog, eval)? {
             Some(capture) => capture.insert(&row.encode(), &self.statement(), eval),
