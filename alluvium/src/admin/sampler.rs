@@ -89,6 +89,14 @@ fn run() {
             HISTORY.lock().extend(intervals);
         }
         publish_sessions(&all);
+        publish_oids(&all);
+    }
+}
+
+fn publish_oids(all: &[Arc<Observed>]) {
+    let catalogs = || all.iter().map(|observed| &observed.server.catalogs);
+    if let Some(least) = catalogs().filter_map(|catalogs| catalogs.remaining_oids()).min() {
+        metrics::gauge!("alluvium_oids_remaining").set(least as f64);
     }
 }
 

@@ -23,7 +23,8 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::persistence::counter::OidAllocator;
+use super::persistence::catalog_oids::{CatalogOids, TakenOids};
+use super::persistence::counter::LargeObjectOids;
 use super::persistence::object::{Object, ObjectKey, decode_row};
 use super::persistence::transaction_number::TransactionNumbers;
 use super::relations::analyses::Analyses;
@@ -48,8 +49,8 @@ pub struct CatalogManager {
     cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
-    oids: OidAllocator,
-    large_object_oids: OidAllocator,
+    oids: CatalogOids,
+    large_object_oids: LargeObjectOids,
     /// Unused values for [`super::Sequence::state`]. Their high half is an OID.
     sequence_states: Mutex<std::ops::Range<u64>>,
     sequences: Sequences,
@@ -66,6 +67,7 @@ pub struct CatalogChanges {
     pub(super) rows: Vec<(Bytes, Option<Bytes>)>,
     /// For each key, the position of its first row, and the charge of its largest one. ROLLBACK TO may bring any of them back.
     charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
+    oids: TakenOids,
     merged: Option<Merged>,
     pinned: Option<PinnedCatalog>,
     past: Option<Arc<PastCatalog>>,
@@ -86,15 +88,17 @@ struct Merged {
 impl CatalogChanges {
     /// How many changes there are: take it at SAVEPOINT.
     pub fn mark(&self) -> usize {
-        self.rows.len() + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
+        self.rows.len() + self.oids.count() + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
     }
 
-    /// Forgets the changes after a mark: ROLLBACK TO SAVEPOINT.
+    /// Forgets the changes after a mark, and returns the OIDs that they have taken. The store must have rolled them back.
     pub fn rollback_to(&mut self, mut mark: usize) {
+        self.oids.rollback_to(mark);
         if let Some(temporary) = &mut self.temporary {
             temporary.rollback_to(mark);
             mark -= temporary.changes();
         }
+        mark -= self.oids.count();
         if mark < self.rows.len() {
             for (key, _) in self.rows.drain(mark..) {
                 if self.charges.get(&key).is_some_and(|(first, _)| *first >= mark) {
@@ -119,6 +123,11 @@ impl CatalogChanges {
     /// Whether [`CatalogChanges::pin`] or [`CatalogChanges::pin_past`] has been called.
     pub fn is_pinned(&self) -> bool {
         self.pinned.is_some() || self.past.is_some()
+    }
+
+    /// Whether the transaction has taken an OID of work that was rolled back. State that outlasts a rollback may still be kept for it.
+    pub fn has_reused_oids(&self) -> bool {
+        self.oids.has_reused()
     }
 
     /// Whether the transaction has changed no permanent object.
@@ -175,8 +184,8 @@ impl CatalogManager {
             store.block_until_durable(lsn)?;
         }
         Ok(Self {
-            oids: OidAllocator::new(),
-            large_object_oids: OidAllocator::of_large_objects(),
+            oids: CatalogOids::default(),
+            large_object_oids: LargeObjectOids::default(),
             sequences: Sequences::new(),
             transactions: TransactionNumbers::default(),
             index_builds: IndexBuilds::default(),
@@ -326,14 +335,40 @@ impl CatalogManager {
         Ok(catalog)
     }
 
-    /// A new OID, unique in the cluster and never used before, also after a crash.
+    /// An OID for a new object of a transaction. No committed object has ever had it. 54000 if none is left for the role.
+    pub fn take_oid(&self, catalog: &Catalog, changes: &mut CatalogChanges, role: Oid) -> Result<Oid> {
+        let mark = changes.mark();
+        self.oids.take((&*self.store, catalog.counters()), &mut changes.oids, mark, catalog.is_superuser(role))
+    }
+
+    /// Makes the OIDs of a transaction outlast a restart. It must be called before a catalog row is written.
+    pub fn reserve_oids(&self, catalog: &Catalog, changes: &mut CatalogChanges) -> Result<()> {
+        self.oids.reserve((&*self.store, catalog.counters()), &mut changes.oids)
+    }
+
+    /// Makes them outlast its rollback too, because another transaction may commit objects with them.
+    pub fn keep_oids(&self, catalog: &Catalog, changes: &mut CatalogChanges) -> Result<()> {
+        changes.oids.keep();
+        self.reserve_oids(catalog, changes)
+    }
+
+    /// The number of OIDs that are left for permanent objects, if it is known without a wait.
+    pub fn remaining_oids(&self) -> Option<u64> {
+        self.oids.remaining()
+    }
+
+    /// An OID that is used for good, outside any transaction.
     pub fn allocate_oid(&self) -> Result<Oid> {
         let counters = self.cached.read(|cached| cached.values().next().map(|catalog| catalog.counters()));
         let counters = match counters {
             Some(counters) => counters,
             None => self.committed(POSTGRES_DATABASE_OID)?.counters(),
         };
-        self.oids.allocate(&*self.store, counters)
+        let stored = (&*self.store, counters);
+        let mut taken = TakenOids::default();
+        let oid = self.oids.take(stored, &mut taken, 0, true)?;
+        self.oids.reserve(stored, &mut taken)?;
+        Ok(oid)
     }
 
     /// A candidate for the OID of a new large object. An existing one may have it.

@@ -147,7 +147,10 @@ impl DdlTransaction<'_> {
     pub fn create_sequence(&mut self, schema: Oid, name: String, sequence: Sequence) -> Result<Oid> {
         let oid = self.allocate_oid_in(schema)?;
         let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
-        let (owner, state) = (table.map_or(self.context.creator, |table| table.owner), u64::from(oid));
+        let owner = table.map_or(self.context.creator, |table| table.owner);
+        // A sequence that was rolled back may have left a position under this OID.
+        let may_be_reused = !self.is_temporary(schema) && self.context.changes.lock().has_reused_oids();
+        let state = if may_be_reused { self.context.manager.allocate_sequence_state()? } else { u64::from(oid) };
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;
         Ok(oid)
     }

@@ -168,6 +168,7 @@ impl<'a> DdlTransaction<'a> {
             return Ok(());
         }
         self.require_primary()?;
+        self.context.manager.reserve_oids(&self.catalog, &mut self.context.changes.lock())?;
         let key = key.encode();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().put(tree, &key, value.clone())?;
@@ -254,7 +255,7 @@ impl<'a> DdlTransaction<'a> {
     /// An OID for an object of a kind that is never temporary. See [`DdlTransaction::allocate_oid_in`].
     pub fn allocate_oid(&self) -> Result<Oid> {
         self.require_primary()?;
-        self.context.manager.allocate_oid()
+        self.context.manager.take_oid(&self.catalog, &mut self.context.changes.lock(), self.context.role)
     }
 
     /// Locks an object by OID until the transaction ends.

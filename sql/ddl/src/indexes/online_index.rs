@@ -81,6 +81,7 @@ impl DdlTransaction<'_> {
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
     pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
         let (outer, store) = (self.context, self.context.manager.store());
+        outer.manager.keep_oids(&self.catalog, &mut outer.changes.lock())?;
         let transaction = store.begin(TransactionOptions::default(), outer.transaction.interrupt().clone())?;
         let (changes, spill_space) = (Mutex::new(CatalogChanges::default()), outer.spill_space.clone());
         let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };

@@ -9,6 +9,7 @@ mod index_advisor;
 mod load_memory;
 mod lookup_batches;
 mod notifications;
+mod oids;
 mod plan_history;
 mod plan_variants;
 mod planning_effort;

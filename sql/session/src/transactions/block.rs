@@ -412,6 +412,8 @@ impl Session {
             open.runner.transaction.rollback();
         }
         self.context.take_owed_steps();
+        // This returns the transaction's OIDs. A commit that fails keeps them, because its outcome may be unknown.
+        self.context.rollback_catalog_to(0);
         self.context.end_transaction(None);
     }
 
