@@ -71,6 +71,11 @@ pub struct TemporaryRegistry {
 }
 
 impl TemporaryRegistry {
+    /// The number of OIDs for temporary objects that no session has leased.
+    pub fn remaining_oids(&self) -> u64 {
+        self.blocks.lock().remaining_oids()
+    }
+
     fn register(&self, row: &Arc<Row>) {
         let mut rows = self.rows.lock();
         if rows.len() == rows.capacity() {
@@ -125,9 +130,10 @@ struct Merged {
 }
 
 impl TemporaryCatalog {
-    /// An OID that no other object on this compute has, and that none has had recently.
-    pub fn allocate_oid(&mut self, registry: &TemporaryRegistry) -> Result<Oid> {
-        self.lease.get_or_insert_with(|| Lease::new(&registry.blocks)).allocate()
+    /// An OID that no other object on this compute has, and that none has had recently. All OIDs of a session count against the
+    /// limit of the `session_role` of its first one.
+    pub fn allocate_oid(&mut self, registry: &TemporaryRegistry, session_role: Oid) -> Result<Oid> {
+        self.lease.get_or_insert_with(|| Lease::new(&registry.blocks, session_role)).allocate()
     }
 
     /// The repairs that its objects need in a catalog.

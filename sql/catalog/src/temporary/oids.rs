@@ -3,7 +3,7 @@
 //! They have a range of their own, so a replica can allocate them. A session leases blocks of it while it uses them, so that no two objects
 //! on a compute have the same OID, which locks and plans rely on. Blocks are leased in a cycle, and thus reused as late as possible.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ pub(crate) const TEMPORARY_OIDS: Range<Oid> = 0x1E00_0000..0x2000_0000;
 /// OIDs leased at once.
 const BLOCK: Oid = 256;
 const BLOCKS: u32 = (TEMPORARY_OIDS.end - TEMPORARY_OIDS.start) / BLOCK;
+/// The blocks that the sessions of one role may lease together.
+const MAX_BLOCKS_OF_ROLE: usize = BLOCKS as usize / 4;
 /// The blocks that a session leases between two searches for unused ones, at least.
 const SPARE_BLOCKS: usize = 4;
 
@@ -30,11 +32,31 @@ pub fn is_temporary_oid(oid: Oid) -> bool {
 pub(super) struct Blocks {
     next: u32,
     leased: BTreeSet<u32>,
+    /// The number of leased blocks of each role that has any.
+    of_role: BTreeMap<Oid, usize>,
+}
+
+impl Blocks {
+    /// The number of OIDs in the blocks that are not leased.
+    pub(super) fn remaining_oids(&self) -> u64 {
+        (u64::from(BLOCKS) - self.leased.len() as u64) * u64::from(BLOCK)
+    }
+
+    fn release(&mut self, block: u32, role: Oid) {
+        self.leased.remove(&block);
+        let count = self.of_role.get_mut(&role).expect("a leased block is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.of_role.remove(&role);
+        }
+    }
 }
 
 /// The blocks of a session, which are returned on drop.
 pub(super) struct Lease {
     all: Arc<Mutex<Blocks>>,
+    /// The role that the blocks count for.
+    role: Oid,
     own: Vec<u32>,
     /// The number of blocks that the last search has left.
     kept: usize,
@@ -42,8 +64,8 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    pub(super) fn new(all: &Arc<Mutex<Blocks>>) -> Self {
-        Self { all: all.clone(), own: Vec::new(), kept: 0, unused: 0..0 }
+    pub(super) fn new(all: &Arc<Mutex<Blocks>>, role: Oid) -> Self {
+        Self { all: all.clone(), role, own: Vec::new(), kept: 0, unused: 0..0 }
     }
 
     pub(super) fn allocate(&mut self) -> Result<Oid> {
@@ -51,12 +73,18 @@ impl Lease {
             return Ok(oid);
         }
         let mut all = self.all.lock();
+        if all.of_role.get(&self.role).is_some_and(|count| *count >= MAX_BLOCKS_OF_ROLE) {
+            let message = "the role uses too many OIDs for temporary objects";
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_hint("Drop temporary objects, or end the role's long transactions."));
+        }
         let block =
             (all.next..BLOCKS).chain(0..all.next).find(|block| !all.leased.contains(block)).ok_or_else(|| {
                 SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "all OIDs for temporary objects are in use")
                     .with_hint("Drop temporary objects, or end the sessions that have the most.")
             })?;
         all.leased.insert(block);
+        *all.of_role.entry(self.role).or_default() += 1;
         all.next = block + 1;
         self.own.push(block);
         let first = TEMPORARY_OIDS.start + block * BLOCK;
@@ -78,7 +106,7 @@ impl Lease {
         let used: BTreeSet<u32> = blocks.chain(self.own.last().copied()).collect();
         let mut all = self.all.lock();
         for block in self.own.extract_if(.., |block| !used.contains(block)) {
-            all.leased.remove(&block);
+            all.release(block, self.role);
         }
         self.kept = self.own.len();
     }
@@ -88,7 +116,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let mut all = self.all.lock();
         for block in &self.own {
-            all.leased.remove(block);
+            all.release(*block, self.role);
         }
     }
 }
@@ -104,12 +132,12 @@ mod tests {
 
         let (registry, catalog) = (crate::temporary::TemporaryRegistry::default(), Catalog::default());
         let mut changes = CatalogChanges::default();
-        let schema = Object::Schema(Schema::temporary(changes.temporary().allocate_oid(&registry).unwrap(), "own"));
+        let schema = Object::Schema(Schema::temporary(changes.temporary().allocate_oid(&registry, 1).unwrap(), "own"));
         let (key, value) = (schema.key(0), schema.encode().unwrap());
         let charge = catalog.admit(0, key, &schema, &value).unwrap();
         changes.put_temporary((key, value, charge), &catalog, "own", &registry);
         for _ in 0..30 * BLOCK {
-            changes.temporary().allocate_oid(&registry).unwrap();
+            changes.temporary().allocate_oid(&registry, 1).unwrap();
             changes.end(true);
             let all = registry.blocks.lock();
             assert!(all.leased.contains(&0) && all.leased.len() <= 4 + SPARE_BLOCKS);
@@ -117,9 +145,24 @@ mod tests {
     }
 
     #[test]
+    fn the_sessions_of_one_role_leave_blocks_for_others() {
+        let all = Arc::default();
+        let [mut greedy, mut same_role, mut other_role] = [1, 1, 2].map(|role| Lease::new(&all, role));
+        for _ in 0..MAX_BLOCKS_OF_ROLE * BLOCK as usize {
+            greedy.allocate().unwrap();
+        }
+        assert_eq!(greedy.allocate().unwrap_err().state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
+        assert_eq!(same_role.allocate().unwrap_err().state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
+        other_role.allocate().unwrap();
+        drop(greedy);
+        same_role.allocate().unwrap();
+        assert_eq!(all.lock().remaining_oids(), u64::from((BLOCKS - 2) * BLOCK));
+    }
+
+    #[test]
     fn a_block_is_reused_only_after_its_session() {
-        let all = Arc::new(Mutex::new(Blocks { next: 1, leased: (1..BLOCKS - 1).collect() }));
-        let [mut first, mut second, mut third] = [(); 3].map(|()| Lease::new(&all));
+        let all = Arc::new(Mutex::new(Blocks { next: 1, leased: (1..BLOCKS - 1).collect(), ..Blocks::default() }));
+        let [mut first, mut second, mut third] = [(); 3].map(|()| Lease::new(&all, 1));
         assert_eq!(first.allocate().unwrap(), TEMPORARY_OIDS.end - BLOCK);
         assert_eq!(second.allocate().unwrap(), TEMPORARY_OIDS.start);
         assert_eq!(third.allocate().unwrap_err().state(), SqlState::PROGRAM_LIMIT_EXCEEDED);

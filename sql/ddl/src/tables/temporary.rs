@@ -121,7 +121,11 @@ impl DdlTransaction<'_> {
     }
 
     fn allocate_temporary_oid(&self) -> Result<Oid> {
-        self.context.changes.lock().temporary().allocate_oid(self.context.manager.temporary())
+        self.context
+            .changes
+            .lock()
+            .temporary()
+            .allocate_oid(self.context.manager.temporary(), self.context.session_role)
     }
 
     /// A tree for a table, or for a new table in a schema. It is temporary if `container` is.
