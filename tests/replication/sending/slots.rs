@@ -95,6 +95,34 @@ fn a_slot_is_lost_when_it_retains_too_much() {
     assert_eq!(run(address, PEEK), "3");
 }
 
+#[test]
+fn a_row_that_a_slot_could_not_decode_is_refused() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    // A change may have a 24th of this, which is 11.2 million bytes.
+    let program = Program::start_within(directory.path(), "256MiB");
+    let address = program.address;
+    run(
+        address,
+        "CREATE TYPE inside AS (a text); CREATE TYPE outside AS (a inside[]);
+         CREATE TABLE t (id serial PRIMARY KEY, a text, b bytea, c jsonb, d numeric[], e outside[]);
+         SELECT pg_create_logical_replication_slot('s', 'wal2json');
+         INSERT INTO t (a) VALUES (repeat('x', 11000000))",
+    );
+    for statement in [
+        "INSERT INTO t (a) VALUES (repeat(chr(1), 2000000))",
+        "INSERT INTO t (a, b) VALUES (repeat('x', 6000000), repeat('x', 3000000)::bytea)",
+        "SET bytea_output = escape; INSERT INTO t (b) VALUES (repeat('x', 6000000)::bytea)",
+        "INSERT INTO t (c) VALUES (to_jsonb(array_fill(1e100000, '{120}')))",
+        "INSERT INTO t (d) VALUES (array_fill(1e100000, '{120}'))",
+        "INSERT INTO t (e) VALUES (ARRAY[ROW(ARRAY[ROW(repeat('\"', 400000))::inside])::outside])",
+        "BEGIN; ALTER TABLE t REPLICA IDENTITY FULL; UPDATE t SET id = 0",
+    ] {
+        let error = error_of(address, statement);
+        assert!(error.contains("too large for logical replication"), "{statement}: {error}");
+    }
+    assert_eq!(run(address, PEEK), "1");
+}
+
 fn branch(program: &Program, arguments: &[&str]) {
     let api = format!("http://{}", program.address_of("watch"));
     let output = Command::new(binary()).args(["ctl", "branch"]).args(arguments).args(["--api", &api]).output();

@@ -7,6 +7,7 @@
 mod all_tables;
 mod codec;
 mod ddl;
+mod decodable;
 mod describe;
 mod description;
 mod reader;

@@ -144,13 +144,15 @@ impl TableCapture {
         if !self.wants(|actions| change.action.is_in(actions)) {
             return Ok(());
         }
-        self.queue(&self.encoded(change), statement, eval)
+        self.queue(&self.encoded(change, eval)?, statement, eval)
     }
 
-    fn encoded(&self, change: &RowChangeEncoder<'_>) -> Vec<u8> {
+    /// The stored form of a change. 54000 if a slot could not decode it.
+    fn encoded(&self, change: &RowChangeEncoder<'_>, eval: &EvalContext) -> Result<Vec<u8>> {
+        change.require_decodable(&self.description, eval)?;
         let mut bytes = Vec::with_capacity(CHANGE_BYTES);
         change.encode(&self.description, &mut bytes);
-        bytes
+        Ok(bytes)
     }
 
     fn queue(&self, bytes: &[u8], statement: &Statement, eval: &EvalContext) -> Result<()> {

@@ -58,7 +58,7 @@ impl TableCapture {
                 let (action, new) = (RowAction::Insert, Some(row));
                 let filters = self.filter(action, None, new, cx.eval())?;
                 let change = RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters };
-                held.insert(access, self, self.encoded(&change))
+                held.insert(access, self, self.encoded(&change, cx.eval())?)
             }
             _ => self.insert(row, cx.statement(), cx.eval()),
         }
@@ -93,8 +93,9 @@ impl TableCapture {
     fn half(&self, old: Option<&[Datum]>, new: Option<&[Datum]>, cx: &Context) -> Result<Vec<u8>> {
         let action = if old.is_some() { RowAction::Delete } else { RowAction::Insert };
         let (filters, mut bytes) = (self.filter(RowAction::Update, old, new, cx.eval())?, Vec::new());
-        RowChangeEncoder { action, old, new, unchanged: &[], filters: &filters }
-            .encode_half(&self.description, &mut bytes);
+        let half = RowChangeEncoder { action, old, new, unchanged: &[], filters: &filters };
+        half.require_decodable(&self.description, cx.eval())?;
+        half.encode_half(&self.description, &mut bytes);
         Ok(bytes)
     }
 
@@ -167,7 +168,8 @@ impl PendingUpdate<'_> {
         }
         match &mut *order {
             ChangeOrder::Held(held) if capture.orders_updates() => {
-                let (whole, first_half) = (capture.encoded(&change), capture.half(Some(old), None, cx)?);
+                let whole = capture.encoded(&change, cx.eval())?;
+                let first_half = capture.half(Some(old), None, cx)?;
                 held.update(access, capture, HeldUpdate { old, new, key: written.key.clone(), whole, first_half }, cx)
             }
             _ => capture.emit(&change, cx.statement(), cx.eval()),
