@@ -90,6 +90,8 @@ fn run() {
         }
         publish_sessions(&all);
         publish_oids(&all);
+        let sample_bytes: usize = all.iter().map(|observed| observed.server.sample_bytes()).sum();
+        metrics::gauge!("alluvium_statement_sample_bytes").set(sample_bytes as f64);
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A session offers only the first executions that it adds to the pending statistics. Later ones cost one comparison.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use alluvium_syntax::StatementText;
@@ -10,7 +11,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::monitoring::statement_statistics::Call;
-use crate::{Prepared, Session};
+use crate::{Prepared, Server, Session};
 
 /// The samples of one statement.
 pub(crate) const MAX_SAMPLES: usize = 3;
@@ -18,7 +19,7 @@ pub(crate) const MAX_SAMPLES: usize = 3;
 const MAX_SAMPLE_BYTES: usize = 16 << 10;
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
-/// The bytes of each. Beyond them, the quicker half of its statements is forgotten.
+/// The bytes of each. Beyond them, half is forgotten: the quickest statements of the roles that have the most.
 const MAX_SHARD_BYTES: usize = 512 << 10;
 /// The age at which a sample gives way to a new one.
 const REPLACED_AFTER_US: i64 = 60_000_000;
@@ -72,8 +73,18 @@ impl Samples {
         }
         if *bytes > MAX_SHARD_BYTES {
             let mut all: Vec<_> = statements.drain().collect();
-            all.sort_by_key(|(_, kept)| kept.iter().map(|sample| sample.spent_us).max());
+            all.sort_by_key(|(_, kept)| Reverse(kept.iter().map(|sample| sample.spent_us).max()));
+            // A statement ranks by the bytes of its role's slower ones, so one role cannot push out the samples of the others.
+            let mut bytes_of_roles = HashMap::<u32, usize>::new();
+            let mut ranked = Vec::with_capacity(all.len());
             for (key, kept) in all {
+                let of_role = bytes_of_roles.entry(key.0).or_default();
+                let rank = *of_role;
+                *of_role += bytes_of(&kept);
+                ranked.push((rank, key, kept));
+            }
+            ranked.sort_by_key(|(rank, ..)| *rank);
+            for (_, key, kept) in ranked.into_iter().rev() {
                 match *bytes > MAX_SHARD_BYTES / 2 {
                     true => *bytes -= bytes_of(&kept),
                     false => _ = statements.insert(key, kept),
@@ -98,6 +109,13 @@ impl Samples {
             statements.retain(|key, _| !is_meant(key));
             *bytes = statements.values().map(|kept| bytes_of(kept)).sum();
         }
+    }
+}
+
+impl Server {
+    /// The memory of the samples that the index advisor keeps.
+    pub fn sample_bytes(&self) -> usize {
+        self.samples.0.iter().map(|shard| shard.lock().bytes).sum()
     }
 }
 
@@ -173,6 +191,17 @@ mod tests {
         samples.add(key, sample(7, 0));
         assert_eq!(samples.of(key).iter().map(|sample| sample.taken_us).collect::<Vec<_>>(), [1, 2, 7]);
         assert_eq!(samples.shard(key).lock().bytes, MAX_SAMPLES * MAX_SAMPLE_BYTES);
+    }
+
+    #[test]
+    fn a_role_with_many_slow_statements_loses_its_own() {
+        let samples = Samples::default();
+        samples.add((1, 1, 0), sample(0, 1));
+        for number in 1..=(3 * MAX_SHARD_BYTES / MAX_SAMPLE_BYTES) as i64 {
+            samples.add((2, 1, number * SHARDS as i64), sample(0, 1_000_000 - number));
+        }
+        assert_eq!(samples.of((1, 1, 0)).len(), 1);
+        assert_eq!(samples.of((2, 1, SHARDS as i64)).len(), 1, "its slowest one stays");
     }
 
     #[test]
