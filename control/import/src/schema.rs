@@ -131,6 +131,17 @@ pub(crate) fn build_indexes(
     })
 }
 
+/// Analyzes each table as its owner, whose expressions ANALYZE reads. A partition is analyzed with its partitioned table.
+pub(crate) fn analyze_tables(target: &mut Server) -> Result<()> {
+    let tables = "SELECT oid::regclass, pg_get_userbyid(relowner) FROM pg_class
+        WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT relispartition";
+    for row in target.rows(tables)? {
+        let sql = format!("ANALYZE {}", row.text(0)?);
+        create(target, &Definition { label: sql.clone(), owner: Some(row.parse(1)?), sql, ..Definition::default() })?;
+    }
+    Ok(())
+}
+
 /// Computes the materialized views that are populated at the source, and not yet at the target.
 pub(crate) fn refresh_views(source: &mut Server, target: &Server) -> Result<()> {
     let mut session = target.sibling()?;

@@ -93,13 +93,17 @@ fn definitions_run_code_only_as_their_owners() {
         import.source,
         "CREATE ROLE keeper; CREATE SCHEMA kept; GRANT USAGE ON SCHEMA kept TO keeper; CREATE SCHEMA closed;
          CREATE FUNCTION kept.guard(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
-             IF version() ~ 'Alluvium' AND current_user <> 'keeper' THEN RAISE 'runs as %', current_user; END IF;
+             IF version() ~ 'Alluvium' AND current_user <> 'keeper' THEN
+                 PERFORM nextval('kept.alarms'); RAISE 'runs as %', current_user;
+             END IF;
              RETURN kept.yes();
          END $$;
          CREATE FUNCTION kept.yes() RETURNS bool LANGUAGE sql AS 'SELECT true'; CREATE DOMAIN kept.d AS int CHECK (kept.yes());
          ALTER DOMAIN kept.d ADD CHECK (kept.guard(VALUE)); CREATE TYPE kept.c AS (x kept.d);
          CREATE TABLE kept.t (id int PRIMARY KEY, c kept.c DEFAULT '(1)'); INSERT INTO kept.t VALUES (1, NULL);
          CREATE POLICY p ON kept.t USING (c = '(2)'::kept.c); CREATE VIEW kept.v AS SELECT '(3)'::kept.c AS c;
+         CREATE SEQUENCE kept.alarms; CREATE STATISTICS kept.s ON (id + ('(4)'::kept.c).x), (kept.guard(id)) FROM kept.t;
+         ALTER STATISTICS kept.s OWNER TO keeper;
          CREATE TABLE closed.numbered (id serial PRIMARY KEY, customer int REFERENCES customers);
          ALTER TABLE kept.t OWNER TO keeper; ALTER VIEW kept.v OWNER TO keeper; ALTER TABLE closed.numbered OWNER TO keeper;
          ALTER DOMAIN kept.d OWNER TO keeper; ALTER TYPE kept.c OWNER TO keeper; ALTER FUNCTION kept.guard OWNER TO keeper",
@@ -111,4 +115,6 @@ fn definitions_run_code_only_as_their_owners() {
     let owners = "SELECT relname, relowner::regrole FROM pg_class
         WHERE relnamespace IN ('kept'::regnamespace, 'closed'::regnamespace) AND relkind <> 'c' ORDER BY relname COLLATE \"C\"";
     assert_eq!(import.at_target(owners), run(import.source, owners));
+    let analyzed = "SELECT is_called, (SELECT reltuples FROM pg_class WHERE oid = 'kept.t'::regclass) FROM kept.alarms";
+    assert_eq!(import.at_target(analyzed), "f|1");
 }

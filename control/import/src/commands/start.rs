@@ -189,7 +189,7 @@ impl Import<'_> {
 
         context.say("analyzing tables, and computing materialized views");
         transfer::copy_sequences(&mut stream, &layout)?;
-        stream.to.run("ANALYZE")?;
+        schema::analyze_tables(stream.to)?;
         schema::refresh_views(stream.from, stream.to)
     }
 }
