@@ -10,12 +10,13 @@ use alluvium_base::store::{
     AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy,
 };
 use alluvium_storage::spill::SpillSpace;
-use alluvium_storage::{PageNo, TreeId};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::fast_path::SLOT_LOCKS;
 use super::spill::MERGE_RUNS;
 use super::table::Acquired;
-use super::{Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
+use super::{Grant, KeyUpdates, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
+use crate::log::positions::Positions;
 
 const MODES: [TableLockMode; 8] = [
     TableLockMode::AccessShare,
@@ -479,4 +480,22 @@ fn a_cycle_through_an_edge_that_a_grant_has_made_is_found() {
     assert_eq!(error.code(), "40P01");
     table.release(OwnerId(1), [hot]);
     assert!(second.join().expect("no panic").is_ok());
+}
+
+#[test]
+fn the_record_of_key_updates_forgets_the_oldest_commits_first() {
+    const COMMITS: u64 = 200_000;
+    let name = |commit: u64| LockName::row(TreeId(PageNo(1)), &commit.to_be_bytes());
+    let updates = KeyUpdates::new();
+    for commit in 1..=COMMITS {
+        updates.publish(&[name(commit)], Lsn(commit), || Lsn::ZERO);
+    }
+    let positions = Positions::new(Lsn(COMMITS));
+    let is_known = |commit, snapshot| {
+        updates.has_since(name(commit), Lsn(snapshot)).if_visible(&positions).expect("it is visible")
+    };
+    assert!(!is_known(COMMITS, COMMITS), "a snapshot that shows the commit has missed no update");
+    assert!((COMMITS - 50_000..=COMMITS).all(|commit| is_known(commit, commit - 1)));
+    let known = (1..=COMMITS).filter(|commit| is_known(*commit, 0)).count();
+    assert!(known <= 2 * 65_536, "{known} rows are known");
 }
