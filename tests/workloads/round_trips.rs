@@ -98,7 +98,9 @@ const CASES: [(&str, &str, u64); 20] = [
 async fn a_thousand_scattered_rows_take_few_round_trips() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
-    cluster.compute_options = ["--memory", "128MiB", "--disk-cache", "0", "--no-warm-up"].map(str::to_owned).into();
+    // An automatic ANALYZE could fetch a table's pages before the statement does.
+    let options = ["--memory", "128MiB", "--disk-cache", "0", "--no-warm-up", "--autovacuum", "off"];
+    cluster.compute_options = options.map(str::to_owned).into();
     cluster.start_pages("one");
     cluster.start_compute();
     cluster.query(SCHEMA);
