@@ -6,6 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_control::console::{Database, MAX_PLANS, Plan, Role, Roles, time_text};
+use alluvium_syntax::StatementText;
 
 use super::observed::{Observed, listed_text};
 use crate::process::shell;
@@ -51,14 +52,16 @@ pub fn roles(observed: &Observed) -> Result<Roles> {
 pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -> Result<Vec<Plan>> {
     let time = |time_us: i64| time_text((time_us + shell::POSTGRES_EPOCH_US).unsigned_abs());
     let id = |id: i64| id.to_string();
+    // The text may be as the application has sent it, with its literals and comments.
+    let statement = statement.map(|(database, text)| (database, listed_text(&StatementText::new(text.as_str()))));
     let mut plans = Vec::new();
     for observed in computes {
         let catalog = observed.server.catalogs.committed(POSTGRES_DATABASE_OID)?;
         let database = |oid: u32| catalog.database(oid).map(|database| &database.name);
         let mut periods = observed.server.statement_plans();
-        periods.retain(|period| match (statement, database(period.database)) {
+        periods.retain(|period| match (&statement, database(period.database)) {
             (_, None) => false,
-            (Some((wanted, text)), Some(name)) => name == wanted && listed_text(&period.statement) == *text,
+            (Some((wanted, text)), Some(name)) => name == *wanted && listed_text(&period.statement) == *text,
             (None, _) => period.previous_plan_id.is_some(),
         });
         periods.sort_by_key(|period| Reverse(period.first_used_us));
@@ -70,7 +73,7 @@ pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -
             query_id: id(period.statement_id),
             plan_id: id(period.plan_id),
             previous_plan_id: period.previous_plan_id.map(id),
-            plan: statement.map(|_| period.plan.to_string()),
+            plan: statement.as_ref().map(|_| period.plan.to_string()),
             first_use_time: time(period.first_used_us),
             last_use_time: time(period.last_used_us),
             calls: period.calls.unsigned_abs(),
