@@ -291,6 +291,11 @@ async fn a_statement_does_not_wait_for_a_row_that_it_cannot_write() {
 }
 
 #[tokio::test]
+async fn a_writer_holds_no_more_than_it_has_come_to() {
+    run("locks/order_within_rows").await.0.stop();
+}
+
+#[tokio::test]
 async fn an_insert_takes_its_keys_in_the_order_of_its_rows() {
     run("locks/insert_order").await.0.stop();
 }

@@ -47,7 +47,7 @@ use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::{RowLocators, Triggers};
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, check_not_null,
+    ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, UniqueKey, check_not_null,
     row_check_violation,
 };
 
@@ -105,7 +105,7 @@ impl Assignments {
     }
 
     /// Whether a column of a unique key is assigned, whatever its value.
-    fn assigns_key(&self) -> bool {
+    pub(crate) fn assigns_key(&self) -> bool {
         self.values.iter().any(|(column, _)| self.keys.contains(column))
     }
 
@@ -249,15 +249,17 @@ impl RowWriter {
         let load = || TableLoader::begin(&self.access, cx.statement(), memory, work_mem_bytes, cx.spill_space());
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
-            None if self.waits_for_exclusion_and_key() => InsertBuffer::None,
+            None if self.reserves_values_beside_keys() => InsertBuffer::None,
             None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access, has_siblings))),
         }
     }
 
-    /// Whether a new row may wait both for an exclusion constraint and for a unique key. A batch would change the order of these waits.
-    fn waits_for_exclusion_and_key(&self) -> bool {
-        let indexes = &self.access.table().indexes;
-        indexes.iter().any(|index| index.is_exclusion()) && self.access.unique_keys().next().is_some()
+    /// Whether a new row both claims a unique key and reserves a value of a deferrable key or an exclusion constraint. A batch would
+    /// reserve the values of all its rows before it claims the first key, and hold them while it waits for that key.
+    fn reserves_values_beside_keys(&self) -> bool {
+        let deferrable = self.access.deferrable();
+        let is_claimed = |unique| !matches!(unique, UniqueKey::Index(position) if deferrable.contains(&position));
+        !deferrable.is_empty() && self.access.unique_keys().any(is_claimed)
     }
 
     /// Inserts a row, whose generated columns are filled in. The failure may be that of an earlier row in `buffer`.

@@ -43,13 +43,18 @@ pub(crate) const KNOWN: &[Known] = &[
         },
     },
     Known {
-        name: "PostgreSQL skips a row that is only awaited",
+        name: "PostgreSQL skips or waits for a row that is only awaited",
         reason: "A row's header keeps the strength of a locker that has ended. A weaker request then needs the tuple lock, \
                  which the row's first waiter holds, although no holder of the row conflicts with that request.",
         matches: |difference| {
-            difference.locks_fewer_rows()
+            let statement = &difference.step.statement;
+            let skips = difference.locks_fewer_rows()
                 && difference.further_rows() <= difference.queued_rows
-                && difference.step.statement.ends_with("SHARE SKIP LOCKED")
+                && statement.ends_with("SHARE SKIP LOCKED");
+            let waits = difference.kind() == Kind::MissingWait
+                && difference.awaited_lock_type == "tuple"
+                && statement.ends_with("SHARE");
+            skips || waits
         },
     },
     Known {

@@ -1,7 +1,8 @@
 //! [`Arbiters`]: the search of ON CONFLICT for a row that a proposed one conflicts with.
 //!
 //! As in PostgreSQL, the search holds nothing while it waits, and begins again afterwards. If it finds no conflict, the keys of all
-//! arbiters stay claimed, so that the insertion meets none either.
+//! arbiters stay claimed, so that the insertion meets none either. The table's other unique keys that precede an arbiter are awaited
+//! before that, because PostgreSQL takes the keys of a row in the order of its indexes.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyClaim, LockedRow, RowLockMode, WaitPolicy};
@@ -35,6 +36,61 @@ enum Search<'a> {
 }
 
 impl Arbiters<'_> {
+    /// Waits for the writers of the row's keys that precede an arbiter, if the row is going to be inserted. 23505 if one keeps its key.
+    #[inline]
+    pub(super) fn wait_for_earlier_keys(&self) -> Result<()> {
+        let statement = self.cx.statement();
+        // Each further round needs another transaction that writes one of these keys.
+        while let Some((unique, key)) = self.busy_earlier_key()? {
+            self.cx.poll()?;
+            if !self.are_free()? {
+                break;
+            }
+            let mut waited = KeyClaim::Free;
+            statement.keep_locks_if(&mut || {
+                waited = self.access.claim(statement, unique, &key, WaitPolicy::Block)?;
+                Ok(false)
+            })?;
+            if waited != KeyClaim::Free {
+                return Err(self.access.duplicate(unique, self.row, self.cx.eval()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The first key of the row that precedes an arbiter, is none itself, and is being written by another transaction.
+    fn busy_earlier_key(&self) -> Result<Option<(UniqueKey, Vec<u8>)>> {
+        let mut later_arbiters = self.keys.len();
+        for unique in self.access.unique_keys() {
+            if later_arbiters == 0 {
+                break;
+            }
+            if self.keys.contains(&unique) {
+                later_arbiters -= 1;
+            } else if let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())?
+                && !self.cx.statement().wait_for_writer(self.access.unique_tree(unique), &key, WaitPolicy::Skip)?
+            {
+                return Ok(Some((unique, key)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether no row has the key of any arbiter, and no other transaction is writing one. Nothing stays claimed.
+    fn are_free(&self) -> Result<bool> {
+        let statement = self.cx.statement();
+        let mut are_free = true;
+        statement.keep_locks_if(&mut || {
+            for &unique in self.keys {
+                if let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? {
+                    are_free &= self.access.claim(statement, unique, &key, WaitPolicy::Skip)? == KeyClaim::Free;
+                }
+            }
+            Ok(false)
+        })?;
+        Ok(are_free)
+    }
+
     /// For DO NOTHING: whether the row conflicts with another, which is left unlocked.
     pub(super) fn has_conflict(&self, exclusions: &[Exclusion]) -> Result<bool> {
         let statement = self.cx.statement();

@@ -140,6 +140,7 @@ impl ConflictAction {
         let access = storing.access();
         let keys = routed.map(|(member, _)| self.arbiters_in(member)).transpose()?;
         let arbiters = Arbiters { access, keys: keys.as_ref().unwrap_or(&self.arbiters), row: stored, cx };
+        arbiters.wait_for_earlier_keys()?;
         let Some(update) = &self.update else {
             let of_partition = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
             return arbiters.has_conflict(of_partition.as_deref().unwrap_or(&self.exclusions));

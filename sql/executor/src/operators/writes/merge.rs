@@ -167,15 +167,42 @@ impl MergeCode {
         Ok(action.filter(|action| matches!(action, MergeActionCode::Update(_) | MergeActionCode::Delete)))
     }
 
+    /// Locks a row that is to be deleted. If the row has changed, its action is chosen anew. As in PostgreSQL, it then keeps the strongest
+    /// lock only if a clause assigns a key, so that a row which is updated or left in the end holds up no foreign key.
+    fn lock_for_deletion(&self, writer: &RowWriter, row: &mut Row, cx: &Context) -> Result<TargetState> {
+        let assigns_key = |clause: &MergeClauseCode| match &clause.action {
+            MergeActionCode::Update(assignments) => assignments.assigns_key(),
+            _ => false,
+        };
+        if self.clauses.iter().any(assigns_key) {
+            return writer.lock(&self.decoders, row, Intent::Delete, cx);
+        }
+        let locator = row[self.decoders.len()].clone();
+        let mut kept = None;
+        cx.statement().keep_locks_if(&mut || {
+            let state = writer.lock(&self.decoders, row, Intent::Delete, cx)?;
+            kept = Some(state).filter(|state| !matches!(state, TargetState::Updated(_)));
+            Ok(kept.is_some())
+        })?;
+        if let Some(state) = kept {
+            return Ok(state);
+        }
+        // A row is followed from the version that the statement has read.
+        row[self.decoders.len()] = locator;
+        writer.lock(&self.decoders, row, Intent::Reconsider, cx)
+    }
+
     /// Locks the row of the table that `row` matches and brings its columns up to date.
     fn lock(&self, output: &mut Output<'_, '_>, row: &mut Row, cx: &Context) -> Result<Matched<'_>> {
         let Some(action) = self.change(output, row, cx)? else { return Ok(Matched::Left) };
         let writer = output.writer;
-        let intent = match action {
-            MergeActionCode::Update(assignments) => Intent::Update(assignments, &mut output.new),
-            _ => Intent::Delete,
+        let state = match action {
+            MergeActionCode::Update(assignments) => {
+                writer.lock(&self.decoders, row, Intent::Update(assignments, &mut output.new), cx)?
+            }
+            _ => self.lock_for_deletion(writer, row, cx)?,
         };
-        match writer.lock(&self.decoders, row, intent, cx)? {
+        match state {
             TargetState::Unchanged(target) => Ok(Matched::Row(target, action)),
             TargetState::Updated(target) if passes_recheck(&self.recheck, row, cx)? => {
                 match self.change(output, row, cx)? {

@@ -11,6 +11,7 @@ use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
 
 use super::{TableAccess, UniqueKey};
+use crate::table::foreign_key::concurrent_update;
 use crate::table::{Entry, IndexAccess, WriteContext};
 
 impl TableAccess {
@@ -61,6 +62,7 @@ impl TableAccess {
     }
 
     /// Locks the row that has a unique key and returns the row's key, or claims the unique key if no row has it.
+    /// Under REPEATABLE READ, 40001 if the row loses the key while its lock is awaited.
     pub(crate) fn lock_or_claim(
         &self,
         statement: &Statement,
@@ -82,6 +84,9 @@ impl TableAccess {
                 continue;
             };
             let row_key = self.row_key_of(unique, key, &entry)?;
+            // PostgreSQL searches anew after it has waited for a writer. If it has waited for a mere lock, a change of the row is a conflict.
+            let must_keep_key = !statement.options().isolation.is_by_statement()
+                && statement.wait_for_writer(self.table.tree, row_key, WaitPolicy::Skip)?;
             let still_has_key = statement.keep_locks_if(&mut || {
                 statement.lock_name(self.table.tree, row_key, mode, WaitPolicy::Block)?;
                 let Some(now) = statement.get_latest(tree, key)? else { return Ok(false) };
@@ -89,6 +94,9 @@ impl TableAccess {
             })?;
             if still_has_key {
                 return Ok(Some(Bytes::copy_from_slice(row_key)));
+            }
+            if must_keep_key {
+                return Err(concurrent_update());
             }
         }
     }

@@ -404,6 +404,6 @@ fn key_text(table: &Table, columns: &[usize], values: &[Datum], eval: &EvalConte
     format!("Key ({})=({})", names.join(", "), format_row_values(typed, eval, None))
 }
 
-fn concurrent_update() -> SqlError {
+pub(in crate::table) fn concurrent_update() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }
