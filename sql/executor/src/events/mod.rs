@@ -4,7 +4,7 @@
 //! PostgreSQL implements all four as triggers. Their order decides which locks are taken first and which error is raised, so it is the
 //! same here:
 //!
-//! - The events of a statement are in the order of its rows. Those of one row are in the order of their triggers' names ([`Turn`]).
+//! - The events of a statement are in the order of its rows. Those of one row are in the order of their triggers' names (`Turn`).
 //! - A referential action adds its events to the end of its statement's queue ([`StatementEvents`]).
 //! - Deferred events move to the transaction's [`EventLog`] in that order.
 //!

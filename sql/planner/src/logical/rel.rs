@@ -114,7 +114,7 @@ pub enum Rel {
         right_columns: Vec<ColumnId>,
         columns: Vec<ColumnId>,
     },
-    /// Without CTEs, it is a fence: see [`Rel::fenced`].
+    /// Without CTEs, it is a fence: see `Rel::fenced`.
     With {
         ctes: Vec<Cte>,
         input: Box<Rel>,
