@@ -5,6 +5,7 @@
 use tokio_postgres::error::SqlState;
 
 use crate::difference::{Difference, Kind};
+use crate::schedule::Step;
 use crate::server::Outcome;
 
 /// A difference that does not fail a search.
@@ -55,6 +56,18 @@ pub(crate) const KNOWN: &[Known] = &[
                 && difference.awaited_lock_type == "tuple"
                 && statement.ends_with("SHARE");
             skips || waits
+        },
+    },
+    Known {
+        name: "PostgreSQL's MERGE takes the strongest lock after a wait",
+        reason: "It locks the newer version of a row by the columns that it assigns. Alluvium keeps the weaker lock if a key \
+                 is assigned its own value, as both do without a wait.",
+        matches: |difference| {
+            let assigns_key = |step: &Step| step.statement.starts_with("MERGE") && step.statement.contains("SET id =");
+            difference.locks_fewer_rows()
+                && difference.further_rows() == 1
+                && difference.step.statement.ends_with("FOR KEY SHARE SKIP LOCKED")
+                && difference.history.iter().any(assigns_key)
         },
     },
     Known {
