@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
-use alluvium_types::functions::member_locator_of;
+use alluvium_types::functions::{member_locator_of, split_member_locator};
 use alluvium_types::{Datum, Row};
 
 use super::modify::{Changes, Command};
@@ -178,6 +178,10 @@ impl MergeCode {
             return writer.lock(&self.decoders, row, Intent::Delete, cx);
         }
         let locator = row[self.decoders.len()].clone();
+        // The probe may give back every lock that it takes. That of the row's table is taken only once, so it must come before.
+        if let Some(members) = writer.members() {
+            members.open(split_member_locator(&locator)?.0, cx)?;
+        }
         let mut kept = None;
         cx.statement().keep_locks_if(&mut || {
             let state = writer.lock(&self.decoders, row, Intent::Delete, cx)?;
