@@ -37,7 +37,8 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTextSearch
         TextSearchKind::Configuration => TextSearchDefinition::Configuration(first_mappings(work, &statement.options)?),
         TextSearchKind::Dictionary => TextSearchDefinition::Dictionary(new_dictionary(work, &statement.options)?),
     };
-    let (oid, owner) = (work.allocate_oid()?, work.context.creator);
+    let oid = work.allocate_oid()?;
+    let owner = work.context.creator;
     work.put_under_new_name(TextSearchObject { oid, schema, name: name.name, owner, definition, extension: None })
 }
 

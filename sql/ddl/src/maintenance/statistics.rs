@@ -305,7 +305,8 @@ impl DdlTransaction<'_> {
             parts.push("expr");
         }
         let (oid, name) = (self.allocate_oid_in(table.oid)?, self.free_statistics_name(table, &parts)?);
-        let (schema, owner) = (table.schema, self.context.creator);
+        let schema = table.schema;
+        let owner = self.context.creator;
         Ok(StatisticsObject { oid, schema, name, owner, columns, expressions, target: None, ..object.clone() })
     }
 

@@ -40,7 +40,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateOperator) 
     let function = work.support_function(&function, &operands)?;
     work.require_type_usage(function.result)?;
     let (result, hints) = (function.result, OperatorHints::default());
-    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.creator);
+    let oid = work.allocate_oid_in(schema)?;
+    let owner = work.context.creator;
     let mut operator =
         Operator { oid, schema, name: name.name, owner, left, right, result, function: function.oid, hints };
     operator.hints = hints_of(work, &operator, &attributes)?;

@@ -39,7 +39,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCollation)
         work.notice(SqlState::DUPLICATE_OBJECT, message + ", skipping");
         return Ok(());
     }
-    let (oid, owner) = (work.allocate_oid()?, work.context.creator);
+    let oid = work.allocate_oid()?;
+    let owner = work.context.creator;
     work.put(Object::Collation(Collation { oid, schema, name: name.name, owner, ..defined }))
 }
 

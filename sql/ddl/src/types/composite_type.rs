@@ -33,7 +33,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
         }
         append(&mut composite, attribute(work, &column.name, &column.type_name, column.collation.as_ref())?)?;
     }
-    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.creator);
+    let oid = work.allocate_oid_in(schema)?;
+    let owner = work.context.creator;
     composite.relation = work.allocate_oid_in(schema)?;
     let kind = CustomTypeKind::Composite(composite);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))

@@ -43,7 +43,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
     {
         domain.default.clone_from(&base.default);
     }
-    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.creator);
+    let oid = work.allocate_oid_in(schema)?;
+    let owner = work.context.creator;
     sort_checks(&mut domain);
     let kind = CustomTypeKind::Domain(domain);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;

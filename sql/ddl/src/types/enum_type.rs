@@ -26,7 +26,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
             name,
         });
     }
-    let (oid, owner) = (work.allocate_oid_in(schema)?, work.context.creator);
+    let oid = work.allocate_oid_in(schema)?;
+    let owner = work.context.creator;
     let kind = CustomTypeKind::Enum(labels);
     work.put(Object::Type(CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() }))?;
     Ok(())

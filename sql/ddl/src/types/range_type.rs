@@ -53,7 +53,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
     }
     let difference = difference.map_or(Ok(0), |name| difference_function(work, &name.name, subtype))?;
 
-    let (oid, multirange, owner) = (work.allocate_oid_in(schema)?, work.allocate_oid_in(schema)?, work.context.creator);
+    let oid = work.allocate_oid_in(schema)?;
+    let multirange = work.allocate_oid_in(schema)?;
+    let owner = work.context.creator;
     let kind = CustomTypeKind::Range(RangeType { subtype, multirange, collation, difference });
     let range = CustomType { oid, schema, name: name.name, owner, kind, privileges: Vec::new() };
     work.put(Object::Type(range.clone()))?;

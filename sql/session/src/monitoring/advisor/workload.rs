@@ -140,7 +140,8 @@ impl Server {
             add_samples(&mut samples, kept.iter().map(|sample| TextSample::of(sample, &eval)));
             if !samples.is_empty() {
                 let (role, id, calls, rows) = (totals.role, totals.id, totals.calls, totals.rows);
-                let (text, total_us) = (totals.text, (totals.total_ms * 1e3).round() as i64);
+                let text = totals.text;
+                let total_us = (totals.total_ms * 1e3).round() as i64;
                 statements.push(RecordedStatement { role, id, text, calls, rows, total_us, samples });
             }
             if statements.len() == MAX_STATEMENTS {
