@@ -85,7 +85,6 @@ impl Catalog {
         let is_own =
             |extension: &str| self.extension_schema(extension).is_some_and(|own| self.schema_oid(schema) == Some(own));
         match (schema, extension_of_function(name)) {
-            (super::stored::identity::EXTENSION_SCHEMA, _) => true,
             ("information_schema", _) => is_written && name.starts_with("_pg_"),
             ("pg_catalog", None) => true,
             // Stored definitions name every built-in function so.

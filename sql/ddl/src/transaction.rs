@@ -79,8 +79,7 @@ pub(super) fn relation_of_column(
     work: &DdlTransaction<'_>,
 ) -> Result<Option<QualifiedName>> {
     let Some((name, qualifiers)) = column.qualifiers.split_last() else { return Ok(None) };
-    qualified(&ast::QualifiedName { qualifiers: qualifiers.to_vec(), name: name.clone(), pos: column.pos }, work)
-        .map(Some)
+    qualified(&ast::QualifiedName::at(qualifiers.to_vec(), name.clone(), column.pos), work).map(Some)
 }
 
 impl<'a> DdlTransaction<'a> {

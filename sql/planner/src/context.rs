@@ -6,9 +6,9 @@ use alluvium_base::plan_options::{OperatorMethods, ScanMethods};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Access, Catalog, Oid, Table};
 use alluvium_types::DataType;
-use alluvium_types::functions::EvalContext;
 
 use super::physical::columnar::OtherEngine;
+use crate::PlanEval;
 use crate::binder::VariableScope;
 use crate::plan::Plan;
 
@@ -21,7 +21,7 @@ pub struct PlanContext<'a> {
     /// Schemas that unqualified names are looked up in, in order; `pg_catalog` is implied.
     pub search_path: &'a [String],
     /// For constant folding and for reading literals.
-    pub eval: Arc<EvalContext>,
+    pub eval: PlanEval,
     /// Parameter types that the client has declared; a missing or `None` one is inferred.
     pub parameter_hints: &'a [Option<DataType>],
     /// The variables of the routine that the statement belongs to.

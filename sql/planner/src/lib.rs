@@ -58,6 +58,7 @@ pub mod logical;
 mod paths;
 mod physical;
 pub mod plan;
+mod plan_eval;
 mod proofs;
 mod recheck;
 mod rewrite;
@@ -82,6 +83,7 @@ pub use paths::hierarchy::{constraints_imply_bounds, partition_key, partition_le
 pub use physical::columnar::OtherEngine;
 pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
+pub use plan_eval::PlanEval;
 pub use proofs::keys::is_unique_column;
 pub use statistics::value_classes::{ValueClass, ValueClassifier};
 

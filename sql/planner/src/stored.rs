@@ -19,7 +19,7 @@ pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
     PlanContext {
         catalog: Arc::new(Catalog::default()),
         search_path: &[],
-        eval: Arc::new(eval.without_session()),
+        eval: Arc::new(eval.without_session()).into(),
         parameter_hints: &[],
         variables: Default::default(),
         source: "",

@@ -8,7 +8,9 @@
 //! spellings of one thing make one node. Nothing here reads a catalog or a setting.
 //!
 //! - The next few tokens decide every choice, so parsing takes time in proportion to the text.
-//! - Printing loses nothing: `parse(print(tree)) == tree`. Positions take no part in equality.
+//! - Printing loses nothing: `parse(print(tree)) == tree` for every tree that was parsed. Positions take no part in equality.
+//! - The tree of a stored definition also has nodes that no text can produce: see [`ast::Identity`].
+//! - The catalog stores such trees in a format of its own, so a node can be changed here without changing any database.
 //! - PostgreSQL's syntax that Alluvium does not run is answered with 0A000 and its name, not with a syntax error.
 //! - A text has at most [`MAX_STATEMENT_BYTES`] (54000) and nests as deep as the stack allows (54001).
 

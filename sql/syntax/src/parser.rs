@@ -327,13 +327,13 @@ impl<'s> Parser<'s> {
             return self.unexpected();
         }
         let pos = self.pos();
-        Ok(Ident { name: unquote::name(self.advance(), self.source)?, pos })
+        Ok(Ident::at(unquote::name(self.advance(), self.source)?, pos))
     }
 
     /// The token `places` ahead, if it is a word or a quoted name.
     pub fn label_at(&self, places: usize) -> Option<Ident> {
         let token = Some(self.token_at(places)).filter(|_| self.is_name_at(places, |_| true))?;
-        Some(Ident { name: unquote::name(token, self.source).ok()?, pos: Pos::new(token.start) })
+        Some(Ident::at(unquote::name(token, self.source).ok()?, Pos::new(token.start)))
     }
 
     /// The value of a string constant.

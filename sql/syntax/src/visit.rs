@@ -147,7 +147,12 @@ walk! {
         Self::Call(call) => [call],
         Self::Json(call) => [call],
         Self::Xml(call) => [call],
+        Self::Annotated { annotation, operand } => [operand, annotation],
         Self::ArrayQuery(query) | Self::Subquery(query) | Self::Exists(query) => [query],
+    }
+    impl for Annotation {
+        Self::ImplicitCast(to) => [to],
+        Self::AttributesOf(_) | Self::Using(_) | Self::Operators(_) | Self::ProcedureCall => [],
     }
     impl for Step {
         Self::Field(_) | Self::Star => [],

@@ -22,9 +22,7 @@ const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3Otc
                         wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
 
 /// The current format.
-const NEWEST: &str = "database_with_column_widths";
-/// The format of version 0.3.0, whose statistics have no width and no correlation.
-const RELEASED: &str = "database";
+const NEWEST: &str = "database";
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.
 fn script() -> Vec<String> {
@@ -156,7 +154,6 @@ fn a_database_of_every_type_and_object() {
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
     read(NEWEST, &rows(&golden(&dump(&store))), &mut session);
-    read(RELEASED, &rows(&stored(RELEASED)), &mut session);
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.

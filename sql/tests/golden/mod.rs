@@ -130,7 +130,7 @@ impl Client {
             &PlanContext {
                 catalog: Arc::clone(&catalog),
                 search_path: &search_path,
-                eval: Arc::clone(&eval),
+                eval: Arc::clone(&eval).into(),
                 parameter_hints: &[],
                 variables: Default::default(),
                 source: &statement.text,

@@ -59,7 +59,7 @@ impl Engine {
         let context = PlanContext {
             catalog: catalog.clone(),
             search_path: &self.search_path,
-            eval: self.eval.clone(),
+            eval: self.eval.clone().into(),
             parameter_hints: &[],
             variables: Default::default(),
             source: &statement.source,

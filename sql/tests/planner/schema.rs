@@ -65,7 +65,7 @@ impl Database {
         let context = PlanContext {
             catalog: self.catalog.clone(),
             search_path: &["public".to_owned()],
-            eval: Arc::new(EvalContext::detached()),
+            eval: Arc::new(EvalContext::detached()).into(),
             parameter_hints: hints,
             variables: Default::default(),
             source: text,

@@ -172,7 +172,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
             let context = alluvium_planner::PlanContext {
                 catalog: catalog.clone(),
                 search_path: &path.map(str::to_owned),
-                eval: Arc::new(EvalContext::detached()),
+                eval: Arc::new(EvalContext::detached()).into(),
                 parameter_hints: &[],
                 variables: Default::default(),
                 source: query,

@@ -5,6 +5,7 @@
 mod built_in;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::QualifiedName;
 use alluvium_types::collation::{Collator, VERSION, case, locale};
 use alluvium_types::functions::strings::collation::is_collatable;
 use alluvium_types::text::quote_identifier;
@@ -126,16 +127,6 @@ pub(crate) fn dependency(collation: Option<Oid>) -> Option<Dependency> {
     collation.filter(|oid| *oid >= FIRST_USER_OID).map(Dependency::Collation)
 }
 
-/// The name of a user-defined collation in a stored definition.
-pub fn identity(oid: Oid) -> String {
-    format!("#{oid}")
-}
-
-/// The inverse of [`identity`].
-pub(crate) fn oid_of_identity(name: &str) -> Option<Oid> {
-    name.strip_prefix('#')?.parse().ok()
-}
-
 /// 42704 for a collation that does not exist.
 pub fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
@@ -164,19 +155,22 @@ impl Catalog {
         all.find(|found| found.schema == schema && found.name == name)
     }
 
-    /// The collation of a name or an [`identity`]: in `schema`, or else along the path.
+    /// The collation of a name: in `schema`, or else along the path.
     pub fn collation_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<&Collation> {
-        let stored = oid_of_identity(name).filter(|_| schema.is_none()).and_then(|oid| self.collation(oid));
-        stored.or_else(|| self.searched_schemas(schema, search_path).find_map(|schema| self.collation_in(schema, name)))
+        self.searched_schemas(schema, search_path).find_map(|schema| self.collation_in(schema, name))
     }
 
-    /// As [`Catalog::collation_named`]; 42704 if there is none.
-    pub fn require_collation(
-        &self,
-        name: &alluvium_syntax::ast::QualifiedName,
-        search_path: &[String],
-    ) -> Result<&Collation> {
-        self.collation_named(name.schema(), &name.name, search_path).ok_or_else(|| undefined(&name.dotted()))
+    /// The collation of a name in a statement, or of an identity in a stored definition.
+    pub(crate) fn collation_of_syntax(&self, name: &QualifiedName, search_path: &[String]) -> Option<&Collation> {
+        match name.oid() {
+            Some(oid) => self.collation(oid),
+            None => self.collation_named(name.schema(), &name.name, search_path),
+        }
+    }
+
+    /// The collation that a statement or a stored definition names; 42704 if there is none.
+    pub fn require_collation(&self, name: &QualifiedName, search_path: &[String]) -> Result<&Collation> {
+        self.collation_of_syntax(name, search_path).ok_or_else(|| undefined(&name.dotted()))
     }
 
     /// Whether the path finds a collation by its name alone.
@@ -197,7 +191,7 @@ impl Catalog {
     pub fn collation_rules(&self, oid: Oid) -> Result<Rules> {
         match oid {
             DEFAULT => self.database(self.database_oid()).map_or(Ok(Rules::default()), |own| own.locale.rules()),
-            _ => self.collation(oid).ok_or_else(|| undefined(&identity(oid)))?.rules(),
+            _ => self.collation(oid).ok_or_else(|| undefined(&oid.to_string()))?.rules(),
         }
     }
 

@@ -187,8 +187,7 @@ fn descend_until(
 /// Whether an item of a select list is a window function or gives several rows.
 fn gives_more_than_a_value(catalog: &Catalog, search_path: &[String], item: &Target) -> bool {
     let ExprKind::Call(call) = &item.expr.kind else { return false };
-    call.over.is_some()
-        || catalog.overloads(call.name.0.schema(), &call.name.0.name, search_path).has(FunctionKind::Table)
+    call.over.is_some() || catalog.overloads(&call.name.0, search_path).has(FunctionKind::Table)
 }
 
 /// Which columns of a relation can be written; none when its rows cannot be written at all.

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_syntax::ast::QualifiedName;
 use alluvium_types::DataType;
 use alluvium_types::functions::extensions::extension_of_function;
 use alluvium_types::functions::framework::registry;
@@ -11,7 +12,6 @@ use alluvium_types::functions::{FunctionKind, FunctionRef, Overloads, Routine, R
 use crate::dependents::referenced;
 use crate::persistence::object::ObjectKind;
 use crate::snapshot::shared_map::SharedMap;
-use crate::stored::identity;
 use crate::{Cast, Catalog, Edge, Function, Oid, Operator, TEMPORARY_SCHEMA_PREFIX};
 
 /// The functions, operators and casts of a database.
@@ -175,13 +175,17 @@ impl Catalog {
         }
     }
 
-    /// The user-defined functions that a name can mean. The name of a stored definition means only one.
+    /// The user-defined functions that the name in a call can mean. An identity in a stored definition means only one.
+    pub fn functions_of_call(&self, name: &QualifiedName, search_path: &[String]) -> VisibleFunctions<'_> {
+        match name.oid() {
+            Some(oid) => VisibleFunctions { functions: self.function(oid).into_iter().collect(), builtins_at: None },
+            None => self.visible_functions(name.schema(), &name.name, search_path),
+        }
+    }
+
+    /// The user-defined functions that a name can mean.
     pub fn visible_functions(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> VisibleFunctions<'_> {
         let mut visible = VisibleFunctions::default();
-        if let Some(oid) = schema.and_then(identity::routine_of) {
-            visible.functions.extend(self.function(oid));
-            return visible;
-        }
         for searched in Self::routine_schemas(schema, search_path) {
             if self.has_builtin_function(searched, name, schema.is_some()) {
                 visible.builtins_at.get_or_insert(visible.functions.len());
@@ -221,11 +225,13 @@ impl Catalog {
     }
 
     /// The functions that a call with positional arguments can mean, with their declared types.
-    pub fn overloads<'n>(&self, schema: Option<&str>, name: &'n str, search_path: &[String]) -> Overloads<'n> {
-        if schema.is_none() && !self.has_routine_named(name) && extension_of_function(name).is_none() {
+    pub fn overloads<'n>(&self, called: &'n QualifiedName, search_path: &[String]) -> Overloads<'n> {
+        let name = called.name.as_str();
+        let is_bare = called.schema().is_none() && called.identity.is_none();
+        if is_bare && !self.has_routine_named(name) && extension_of_function(name).is_none() {
             return Overloads::builtin(name);
         }
-        let visible = self.visible_functions(schema, name, search_path);
+        let visible = self.functions_of_call(called, search_path);
         let mut overloads = Overloads::new(name);
         for (at, function) in visible.functions.iter().enumerate() {
             if visible.builtins_at == Some(at) {
@@ -251,10 +257,6 @@ impl Catalog {
             return Overloads::builtin(symbol);
         }
         let mut overloads = Overloads::new(symbol);
-        if let Some(oid) = schema.and_then(identity::routine_of) {
-            self.operator(oid).and_then(|found| self.operator_call(found)).iter().for_each(|call| overloads.push(call));
-            return overloads;
-        }
         for searched in Self::routine_schemas(schema, search_path) {
             if searched == "pg_catalog" {
                 overloads.push_builtins();
@@ -263,6 +265,14 @@ impl Catalog {
             found.filter_map(|operator| self.operator_call(operator)).for_each(|call| overloads.push(&call));
         }
         overloads.push_builtins();
+        overloads
+    }
+
+    /// The user-defined operators with these OIDs and this symbol.
+    pub fn operators_of<'n>(&self, oids: &[Oid], symbol: &'n str) -> Overloads<'n> {
+        let mut overloads = Overloads::new(symbol);
+        let found = oids.iter().filter_map(|oid| self.operator(*oid)).filter(|operator| operator.name == symbol);
+        found.filter_map(|operator| self.operator_call(operator)).for_each(|call| overloads.push(&call));
         overloads
     }
 

@@ -12,7 +12,8 @@ use alluvium_syntax::ast::{
 use alluvium_types::DataType;
 use alluvium_types::functions::extensions::CaselessType;
 
-use super::{identity, markers};
+use super::annotations::{self, is_extension_operand as is_marked};
+use super::identity;
 
 /// Replaces the marked operands that [`Equivalents`](super::equivalents::Equivalents) has left.
 pub(super) struct Comparisons {
@@ -22,15 +23,17 @@ pub(super) struct Comparisons {
 }
 
 fn is_of_type(operand: &Expr, of: CaselessType) -> bool {
-    markers::cast_type(operand).is_some_and(|to| to.name.name == of.name() && to.array_bounds.is_empty())
-}
-
-fn is_marked(operand: &Expr) -> bool {
-    markers::cast_type(operand).is_some_and(|to| to.name.schema() == Some(identity::EXTENSION_SCHEMA))
+    annotations::cast_type(operand).is_some_and(|to| to.name.name == of.name() && to.array_bounds.is_empty())
 }
 
 fn has_marked_field(row: &Expr) -> bool {
     matches!(&row.kind, ExprKind::Row { fields, .. } if fields.iter().any(is_marked))
+}
+
+/// Leaves an operator to be found by its symbol, as that of `text`.
+fn use_search_path(OperatorName(name): &mut OperatorName) {
+    name.qualifiers.clear();
+    name.identity = None;
 }
 
 fn lower(operand: Expr) -> Expr {
@@ -61,7 +64,7 @@ fn lower_outputs(query: &mut Query, row: &Expr) {
 
 impl Comparisons {
     fn show(&self, operand: &mut Expr, is_folded: bool) {
-        let plain = markers::plain_operand(markers::take(operand));
+        let plain = annotations::plain_operand(annotations::take(operand));
         *operand = if is_folded && !self.are_visible { lower(plain) } else { plain };
     }
 
@@ -81,8 +84,9 @@ impl VisitorMut for Comparisons {
             ExprKind::Between { operand, low, high, .. } => self.show_all(operand, vec![&mut **low, &mut **high]),
             ExprKind::InList { operand, list, .. } => self.show_all(operand, list.iter_mut().collect()),
             ExprKind::InQuery { operand, query, negated: false } if !self.are_visible && is_marked(operand) => {
-                let op = OperatorName(QualifiedName::new(Some(&identity::extension(self.of.extension)), "="));
-                let left = Box::new(markers::plain_operand(markers::take(operand)));
+                let mut op = OperatorName(QualifiedName::new(None, "="));
+                identity::set_extension(&mut op.0, self.of.extension);
+                let left = Box::new(annotations::plain_operand(annotations::take(operand)));
                 expr.kind = ExprKind::QuantifiedQuery { left, op, all: false, query: query.clone() };
             }
             ExprKind::InQuery { operand, query, .. } if !self.are_visible && has_marked_field(operand) => {
@@ -90,17 +94,17 @@ impl VisitorMut for Comparisons {
             }
             ExprKind::QuantifiedQuery { left, op, query, .. } if !self.are_visible && has_marked_field(left) => {
                 lower_outputs(query, left);
-                op.0.qualifiers.clear();
+                use_search_path(op);
             }
             ExprKind::Special { form: SpecialForm::NullIf, args } if !self.are_visible => {
                 if let [value, other] = args.as_mut_slice()
                     && is_marked(value)
                 {
-                    let plain = |operand: &mut Expr| markers::plain_operand(markers::take(operand));
+                    let plain = |operand: &mut Expr| annotations::plain_operand(annotations::take(operand));
                     expr.kind = null_if(plain(value), plain(other));
                 }
             }
-            ExprKind::Binary { left, op, .. } if has_marked_field(left) => op.0.qualifiers.clear(),
+            ExprKind::Binary { left, op, .. } if has_marked_field(left) => use_search_path(op),
             _ => {}
         }
         Ok(())

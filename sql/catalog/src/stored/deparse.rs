@@ -1,22 +1,24 @@
 //! Stored definitions as `pg_get_viewdef` and `pg_get_expr` show them. The text means the same as the definition when it is read
 //! with the session's search path and settings, here and in PostgreSQL.
 
+use std::sync::{Arc, OnceLock};
+
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{
-    self, Alias, Expr, ExprKind, FromItem, FunctionName, Ident, Literal, Pos, QualifiedName, Query, QueryBody, Select,
-    Target, TypeName,
+    self, Alias, Annotation, Expr, ExprKind, FromItem, FunctionName, Ident, Literal, Pos, QualifiedName, Query,
+    QueryBody, Select, Step, Target, TypeName, TypedValue,
 };
-use alluvium_syntax::{Print, Printer, Style, VisitorMut, Walk};
+use alluvium_syntax::{Printer, Style, VisitorMut, Walk};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::CaselessType;
-use alluvium_types::{DataType, text};
+use alluvium_types::{DataType, Datum, text};
 
+use super::annotations::{self, RemoveAnnotations};
 use super::caseless::Comparisons;
 use super::equivalents::Equivalents;
-use super::markers::Unmark;
 use super::using::ShowUsing;
-use super::{Definition, Dependency, identity, names};
-use crate::{Catalog, Function, Table};
+use super::{Definition, Dependency, constant, identity, names, query_of};
+use crate::{Catalog, Function, Oid, Table};
 
 /// The session for which definitions are shown.
 #[derive(Clone, Copy)]
@@ -75,18 +77,19 @@ impl Deparser<'_> {
 
     /// A query with the names of its relations and columns, in the forms that PostgreSQL shows.
     fn named_query(&self, definition: &Definition) -> Result<Box<Query>> {
-        self.named(alluvium_syntax::parse_query(&definition.text)?)
+        query_of(self.named(definition.stored_statement()?)?)
     }
 
     fn named<T: Walk>(&self, mut query: T) -> Result<T> {
         query.walk_mut(&mut ShowUsing { catalog: self.catalog, search_path: self.search_path })?;
-        query.walk_mut(&mut Unmark { shows_casts: true })?;
+        query.walk_mut(&mut RemoveAnnotations { shows_casts: true })?;
         names::of_query(&mut query, self.catalog, Some(self.search_path))?;
         self.put_equivalents(&mut query)?;
         Ok(query)
     }
 
     fn put_equivalents(&self, tree: &mut impl Walk) -> Result<()> {
+        tree.walk_mut(&mut ConstantsAsText { deparser: *self })?;
         tree.walk_mut(&mut Equivalents)?;
         CaselessType::all().try_for_each(|of| {
             tree.walk_mut(&mut Comparisons { of, are_visible: self.extension_schema(of.extension).is_none() })
@@ -94,13 +97,8 @@ impl Deparser<'_> {
     }
 
     /// A statement of the bound body of a routine; with `only_value`, the one expression of its select list.
-    pub(crate) fn body_statement(
-        &self,
-        definition: &Definition,
-        function: &Function,
-        only_value: bool,
-    ) -> Result<String> {
-        let mut statement = self.named(alluvium_syntax::parse_dml(&definition.text)?)?;
+    pub fn body_statement(&self, definition: &Definition, function: &Function, only_value: bool) -> Result<String> {
+        let mut statement = self.named(definition.stored_statement()?)?;
         statement.walk_mut(&mut Shown { deparser: *self })?;
         let is_qualified = !matches!(statement, ast::Dml::Query(_));
         statement.walk_mut(&mut ParameterNames { function, is_qualified })?;
@@ -119,7 +117,7 @@ impl Deparser<'_> {
     }
 
     fn tree(&self, definition: &Definition, table: Option<&Table>) -> Result<Expr> {
-        let mut expr = definition.unmarked(table, true)?;
+        let mut expr = definition.named_expression(table, true)?;
         if definition.is_bound() {
             self.put_equivalents(&mut expr)?;
         }
@@ -132,18 +130,32 @@ impl Deparser<'_> {
         self.catalog.extension_qualifier(name, self.search_path)
     }
 
-    /// A constant in the session's settings. `None` if the text is not in stored form.
-    fn constant(&self, stored: &str, data_type: DataType) -> Option<String> {
-        if data_type == DataType::REGCLASS {
-            return self.catalog.relation_name(stored.parse().ok()?, self.search_path);
+    /// A constant in the session's settings.
+    fn constant(&self, stored: &TypedValue) -> Result<String> {
+        let (value, data_type) = constant::load(stored, self.catalog)?;
+        if let (Datum::Oid(oid), true) = (&value, data_type == DataType::REGCLASS) {
+            return Ok(self.catalog.relation_name(*oid, self.search_path).unwrap_or_else(|| oid.to_string()));
         }
-        let plain = EvalContext::detached();
-        let stored_as = identity::stored_type(data_type);
-        let value = text::parse(stored, stored_as, &plain).ok()?;
-        if text::to_string(&value, stored_as, &plain).ok()? != stored {
-            return None;
+        if data_type.custom == 0 {
+            return text::to_string(&value, data_type, self.eval);
         }
-        text::to_string(&value, data_type, self.eval).ok()
+        // The context may know another catalog, or none.
+        let known_catalog = OnceLock::from(Some(Arc::new(self.catalog.clone()) as _));
+        text::to_string(&value, data_type, &EvalContext { known_catalog, ..self.eval.clone() })
+    }
+}
+
+/// Replaces the values of constants by their text.
+struct ConstantsAsText<'a> {
+    deparser: Deparser<'a>,
+}
+
+impl VisitorMut for ConstantsAsText<'_> {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let ExprKind::Literal(Literal::Value(value)) = &expr.kind {
+            expr.kind = ExprKind::Literal(Literal::String(self.deparser.constant(value)?));
+        }
+        Ok(())
     }
 }
 
@@ -201,24 +213,56 @@ fn name_outputs(query: &mut Query, columns: &[&str]) {
     }
 }
 
-/// Replaces the remaining identities.
+/// The field of a row at a position, as `(SELECT … FROM (SELECT (row).*) …)`. Its name would select an earlier field.
+fn field_by_position(row: Expr, position: usize) -> ExprKind {
+    let select = |expr: Expr, from| {
+        let select = Select { targets: vec![Target { expr, alias: None }], from, ..Select::default() };
+        Box::new(Query::new(QueryBody::Select(Box::new(select)), Pos::NONE))
+    };
+    let columns: Vec<Ident> = (0..=position).map(|at| Ident::new(format!("?field{}?", at + 1))).collect();
+    let field = Expr::column(columns[position].clone());
+    let query = select(ExprKind::Indirection { base: Box::new(row), steps: vec![Step::Star] }.into(), Vec::new());
+    let alias = Some(Alias { name: Ident::new("fields"), columns });
+    ExprKind::Subquery(select(field, vec![FromItem::Subquery { lateral: false, query, alias, pos: Pos::NONE }]))
+}
+
+/// Replaces the remaining identities and annotations.
 struct Shown<'a> {
     deparser: Deparser<'a>,
 }
 
 impl Shown<'_> {
-    /// The constant under a cast, with the names and settings of the session.
-    fn constant(&self, operand: &Expr, to: &TypeName) -> Result<Option<String>> {
-        if let (Some(oids), Some(oid)) = (identity::label_oids(operand), identity::type_of(&to.name)) {
-            let labels = self.deparser.catalog.custom_type(oid).map_or(&[][..], |found| found.labels());
-            return identity::label_names(oids, !to.array_bounds.is_empty(), labels).map(Some);
+    /// Names the operators of an annotation that the search path does not find, where the syntax has a place for them.
+    fn name_operators(&self, expr: &mut Expr, oids: &[Oid]) {
+        let Deparser { catalog, search_path, .. } = self.deparser;
+        let hidden = |symbol: &str| {
+            let mut operators = oids.iter().filter_map(|oid| catalog.operator(*oid));
+            operators.find(|found| found.name == symbol && !catalog.is_operator_visible(found, search_path))
+        };
+        if let ExprKind::InQuery { operand, query, negated: false } = &expr.kind
+            && hidden("=").is_some()
+        {
+            let op = ast::OperatorName(QualifiedName::new(None, "="));
+            expr.kind = ExprKind::QuantifiedQuery { left: operand.clone(), op, all: false, query: query.clone() };
         }
-        let Some(Literal::String(stored)) = operand.as_literal() else { return Ok(None) };
-        Ok(DataType::from_name(&to.to_sql()).ok().and_then(|found| self.deparser.constant(stored, found.bare())))
+        match &mut expr.kind {
+            ExprKind::And(terms) | ExprKind::Or(terms) => {
+                terms.iter_mut().for_each(|term| self.name_operators(term, oids));
+            }
+            ExprKind::Binary { op, .. }
+            | ExprKind::QuantifiedArray { op, .. }
+            | ExprKind::QuantifiedQuery { op, .. } => {
+                if let Some(found) = hidden(&op.0.name) {
+                    identity::set_routine(&mut op.0, found.oid);
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Gives a built-in function or type its schema if it belongs to an extension that the search path does not find.
     fn qualify(&self, name: &mut QualifiedName, extension: Option<Dependency>) {
+        name.identity = None;
         if let Some(Dependency::Extension(extension)) = extension {
             name.qualifiers = self.deparser.extension_schema(&extension).map(str::to_owned).into_iter().collect();
         }
@@ -228,10 +272,18 @@ impl Shown<'_> {
 impl VisitorMut for Shown<'_> {
     fn collation(&mut self, ast::CollationName(name): &mut ast::CollationName) -> Result<()> {
         let Deparser { catalog, search_path, .. } = self.deparser;
-        if let Some(found) = catalog.collation_named(name.schema(), &name.name, &[]) {
+        if let Some(found) = catalog.collation_of_syntax(name, &[]) {
             let schema =
                 catalog.schema_name(found.schema).filter(|_| !catalog.is_collation_visible(found, search_path));
             *name = QualifiedName::new(schema, &found.name);
+        }
+        Ok(())
+    }
+
+    fn dml(&mut self, statement: &mut ast::Dml) -> Result<()> {
+        if let Some((.., returning)) = statement.written_mut() {
+            returning.old.take_if(|row| row.name == "old");
+            returning.new.take_if(|row| row.name == "new");
         }
         Ok(())
     }
@@ -248,19 +300,27 @@ impl VisitorMut for Shown<'_> {
     }
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let ExprKind::Cast { operand, to } = &mut expr.kind
-            && let Some(constant) = self.constant(operand, to)?
+        if let ExprKind::Annotated { annotation, operand } = &mut expr.kind
+            && let Annotation::Operators(oids) = &**annotation
         {
-            **operand = Literal::String(constant).into();
+            self.name_operators(operand, oids);
+            *expr = annotations::take(operand);
         }
-        if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
-            for step in steps {
-                if let ast::Step::Field(field) = step
-                    && let Some((object, position)) = identity::column_of(&field.name)
-                    && let Some(name) = self.deparser.catalog.attribute_name(object, position)
-                {
-                    name.clone_into(&mut field.name);
-                }
+        let ExprKind::Indirection { base, steps } = &mut expr.kind else { return Ok(()) };
+        if let Some(Step::Field(last)) = steps.last()
+            && let Some(position) = identity::field_of(last)
+        {
+            steps.pop();
+            let row = if steps.is_empty() { annotations::take(base) } else { annotations::take(expr) };
+            expr.kind = field_by_position(row, position);
+            return Ok(());
+        }
+        for step in steps {
+            if let Step::Field(field) = step
+                && let Some((object, position)) = identity::column_of(field)
+                && let Some(name) = self.deparser.catalog.attribute_name(object, position)
+            {
+                *field = Ident::new(name);
             }
         }
         Ok(())
@@ -268,7 +328,7 @@ impl VisitorMut for Shown<'_> {
 
     fn function(&mut self, FunctionName(name): &mut FunctionName) -> Result<()> {
         let Deparser { catalog, search_path, .. } = self.deparser;
-        if let Some(found) = name.schema().and_then(identity::routine_of).and_then(|oid| catalog.function(oid)) {
+        if let Some(found) = name.oid().and_then(|oid| catalog.function(oid)) {
             let is_found = catalog.is_function_visible(found, search_path);
             *name = QualifiedName::new(catalog.schema_name(found.schema).filter(|_| !is_found), &found.name);
             return Ok(());
@@ -282,19 +342,20 @@ impl VisitorMut for Shown<'_> {
     }
 
     fn operator(&mut self, ast::OperatorName(name): &mut ast::OperatorName) -> Result<()> {
-        let extension = Dependency::of_operator(name);
-        self.qualify(name, extension);
         let Deparser { catalog, search_path, .. } = self.deparser;
-        if let Some(found) = name.schema().and_then(identity::routine_of).and_then(|oid| catalog.operator(oid)) {
+        if let Some(found) = name.oid().and_then(|oid| catalog.operator(oid)) {
             let is_found = catalog.is_operator_visible(found, search_path);
             *name = QualifiedName::new(catalog.schema_name(found.schema).filter(|_| !is_found), &found.name);
+            return Ok(());
         }
+        let extension = Dependency::of_operator(name);
+        self.qualify(name, extension);
         Ok(())
     }
 
     fn type_name(&mut self, TypeName { name, .. }: &mut TypeName) -> Result<()> {
         let Deparser { catalog, search_path, .. } = self.deparser;
-        match identity::type_of(name).and_then(|oid| Some((oid, catalog.type_address(oid)?))) {
+        match name.oid().and_then(|oid| Some((oid, catalog.type_address(oid)?))) {
             Some((oid, (schema, own))) => {
                 let schema = catalog.schema_name(schema).filter(|_| !catalog.is_type_visible(oid, search_path));
                 *name = QualifiedName::new(schema, own);

@@ -10,9 +10,9 @@ use alluvium_types::functions::extensions::extension_of_type;
 use alluvium_types::functions::{EvalContext, FunctionKind, Overloads};
 use alluvium_types::{DataType, text};
 
-use super::{identity, markers};
+use super::{annotations, identity};
 
-/// Replaces the forms in a bound definition whose markers have been removed.
+/// Replaces the forms in a bound definition whose annotations have been removed and whose constants are text.
 pub(super) struct Equivalents;
 
 fn operator(symbol: &str) -> OperatorName {
@@ -21,17 +21,23 @@ fn operator(symbol: &str) -> OperatorName {
 
 /// The extension of the type that an operand is cast to, unless that is an array.
 fn extension_of(operand: &Expr) -> Option<&'static str> {
-    markers::cast_type(operand).filter(|to| to.array_bounds.is_empty()).and_then(|to| extension_of_type(&to.name.name))
+    annotations::cast_type(operand)
+        .filter(|to| to.array_bounds.is_empty())
+        .and_then(|to| extension_of_type(&to.name.name))
 }
 
 /// The operator that syntax implies. Beside a cast to an extension's type it is the extension's, which may need its schema.
 fn operator_beside(symbol: &str, right: &Expr) -> OperatorName {
-    OperatorName(QualifiedName::new(extension_of(right).map(identity::extension).as_deref(), symbol))
+    let mut name = operator(symbol);
+    if let Some(extension) = extension_of(right) {
+        identity::set_extension(&mut name.0, extension);
+    }
+    name
 }
 
 fn binary(left: Expr, symbol: &str, right: Expr) -> Expr {
     let op = operator_beside(symbol, &right);
-    ExprKind::Binary { left: Box::new(left), op, right: Box::new(markers::plain_operand(right)) }.into()
+    ExprKind::Binary { left: Box::new(left), op, right: Box::new(annotations::plain_operand(right)) }.into()
 }
 
 fn cast(operand: Expr, to: DataType) -> Expr {
@@ -77,10 +83,9 @@ impl Visitor for Parts {
     }
 
     fn function(&mut self, FunctionName(name): &FunctionName) -> Result<()> {
-        if name.name != identity::LABEL {
-            self.has_call = true;
-            self.is_complex |= !name.is_system() || Overloads::builtin(&name.name).has(FunctionKind::Table);
-        }
+        let is_core = name.is_system() && name.identity.is_none();
+        self.has_call = true;
+        self.is_complex |= !is_core || Overloads::builtin(&name.name).has(FunctionKind::Table);
         Ok(())
     }
 }
@@ -114,8 +119,7 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
         return Ok(None);
     }
     // IN has no place for the schema of an operator.
-    let is_marked =
-        |item: &Expr| markers::cast_type(item).is_some_and(|to| to.name.schema() == Some(identity::EXTENSION_SCHEMA));
+    let is_marked = annotations::is_extension_operand;
     let needs_schema = columns > 0 && (extension_of(operand).is_some() || list.iter().any(is_marked));
     if (needs_schema || columns + 1 >= list.len()) && !Parts::of(operand)?.is_complex {
         let mut terms = list.iter().map(|item| binary(operand.clone(), symbol, item.clone()));
@@ -127,7 +131,7 @@ fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>>
     }
     let is_array = (columns == 0 && list.len() > 1) || list.iter().all(is_marked);
     let Some(element) = uniform_type(list).filter(|_| is_array) else { return Ok(None) };
-    let mut array = Expr::from(ExprKind::Array(list.iter().cloned().map(markers::plain_operand).collect()));
+    let mut array = Expr::from(ExprKind::Array(list.iter().cloned().map(annotations::plain_operand).collect()));
     if element == "character varying" && evident_type(operand).is_some_and(|name| name == "text") {
         array = cast(array, DataType::TEXT.to_array());
     }
@@ -166,28 +170,29 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
                 LikeKind::SimilarTo => (["~", "!~"], Some("similar_to_escape")),
             };
             let op = operator_beside(symbols[usize::from(*negated)], pattern);
-            let mut pattern = markers::plain_operand(markers::take(pattern));
+            let mut pattern = annotations::plain_operand(annotations::take(pattern));
             if let Some(function) = function {
                 let args = [pattern].into_iter().chain(escape.take().map(|escape| *escape)).collect();
                 pattern = ExprKind::Call(Box::new(Call::new(QualifiedName::system(function, Pos::NONE), args))).into();
             }
-            ExprKind::Binary { left: Box::new(markers::take(operand)), op, right: Box::new(pattern) }.into()
+            ExprKind::Binary { left: Box::new(annotations::take(operand)), op, right: Box::new(pattern) }.into()
         }
         ExprKind::Between { operand, low, high, negated, symmetric: false } if !Parts::of(operand)?.is_complex => {
             let (above, below) = if *negated { ("<", ">") } else { (">=", "<=") };
             let terms = vec![
-                binary(Expr::clone(operand), above, markers::take(low)),
-                binary(markers::take(operand), below, markers::take(high)),
+                binary(Expr::clone(operand), above, annotations::take(low)),
+                binary(annotations::take(operand), below, annotations::take(high)),
             ];
             Expr::from(if *negated { ExprKind::Or(terms) } else { ExprKind::And(terms) })
         }
         ExprKind::InList { operand, list, negated } => return in_list(operand, list, *negated),
         ExprKind::InQuery { negated: negated @ true, .. } | ExprKind::Distinct { negated: negated @ true, .. } => {
             *negated = false;
-            not(markers::take(expr).kind)
+            not(annotations::take(expr).kind)
         }
         ExprKind::QuantifiedQuery { left, op, all: false, query } if *op == operator("=") => {
-            ExprKind::InQuery { operand: Box::new(markers::take(left)), query: query.clone(), negated: false }.into()
+            ExprKind::InQuery { operand: Box::new(annotations::take(left)), query: query.clone(), negated: false }
+                .into()
         }
         ExprKind::Row { explicit, .. } => {
             *explicit |= !is_key;
@@ -206,10 +211,10 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
                 return Ok(bare_constant(text, &to.name.name).map(Expr::from));
             }
             ExprKind::Literal(Literal::Integer(0..=0x7FFF_FFFF)) if !is_key && to.to_sql() == "integer" => {
-                markers::take(operand)
+                annotations::take(operand)
             }
             ExprKind::Array(elements) if uniform_type(elements).is_some_and(|name| name + "[]" == to.to_sql()) => {
-                markers::take(operand)
+                annotations::take(operand)
             }
             _ => return Ok(None),
         },

@@ -1,61 +1,65 @@
-//! Stored definitions: the queries of views, and defaults, checks, generated columns and index expressions.
+//! Stored definitions: views, defaults, checks, generated columns, policies, the conditions of triggers, the expressions of indexes and
+//! statistics, and the bodies of routines in `BEGIN ATOMIC`.
 //!
-//! The binder turns what a statement wrote into SQL text in which nothing depends on a name that can change, or on a setting:
+//! The binder turns what a statement wrote into a tree in which nothing depends on a name that can change, or on a setting:
 //!
 //! | written | stored |
 //! |---|---|
-//! | relation | `"#"."16400"`; a system view by schema and name |
-//! | entry of FROM | an alias that hides no other; `"#7"` for a relation that had none |
-//! | column of a relation | `alias."#16400.3"`: OID and attribute number |
-//! | column of the definition's own table | `"#0.3"` |
+//! | relation | its OID; a system view by schema and name |
+//! | entry of FROM | an alias that hides no other; a number for a relation that had none |
+//! | column of a relation | the alias of its entry, the relation's OID and the column's position |
 //! | `*` | the columns that it stood for |
-//! | USING, NATURAL | `ON "#using"(name => left = right)` |
-//! | implicit cast | `"#cast"(operand::type)`, for display only |
-//! | `ROW(…)` of a named type; a function of one WITH ORDINALITY | `"#row"(16400, …)`, so that it can follow its attributes |
+//! | USING, NATURAL | ON with the equalities, annotated with the names |
+//! | implicit cast | an annotation, for display only |
+//! | `ROW(…)` of a named type; a function of one WITH ORDINALITY | annotated with the type, so that it can follow its attributes |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
-//! | enum, domain, user-defined collation | `"#16400"` |
+//! | user-defined type, function, operator or collation | its OID |
 //! | built-in function | `pg_catalog.name`; its typed arguments select the signature |
 //! | built-in operator | its symbol, whatever the search path has |
-//! | user-defined function, operator | `"#16400".name`, `OPERATOR("#16400".===)`; the name is not read |
-//! | string constant | a cast of its value's text in UTC and ISO style; OIDs for `regclass` and the like |
-//! | label of an enum | `"#label"('16401')::"#16400"` |
+//! | string constant | a cast of its [value](constant) |
 //!
 //! [`Definition::query`] and [`Definition::expression`] put the current names back, which gives a tree that binds in only one
-//! way. [`Deparser`] does the same for display. The dependencies are read off the identities and stored beside the text.
+//! way. They take no session, so they cannot run code. [`Deparser`] does the same for display. The dependencies are read off the
+//! tree and stored beside it.
 
+pub mod annotations;
 mod caseless;
 mod condition;
+pub mod constant;
 mod deparse;
 mod equivalents;
+mod format;
 pub mod identity;
-pub mod markers;
 mod names;
 mod type_change;
 mod using;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName,
+    self, Annotation, Call, ColumnRef, Dml, Expr, ExprKind, FunctionName, Literal, Pos, QualifiedName, Query,
+    RelationRef, Step, TypeName,
 };
-use alluvium_syntax::{Print, Visitor, Walk};
-use alluvium_types::data_type::custom::element_of_array;
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::functions::extensions::{extension_of_function, extension_of_type, extension_with_namesake};
+use alluvium_types::{DataType, Datum};
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
+use format::EncodedTree;
+pub use format::Tree;
 pub use names::{UniqueNames, entries, own_entries};
 use serde::{Deserialize, Serialize};
 pub use type_change::TypeChange;
 
-use super::{Catalog, FIRST_USER_OID, Oid, Table};
+use super::{Catalog, Oid, Table};
 
 /// A query or an expression as the catalog stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    text: String,
+    tree: EncodedTree,
     /// Sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dependencies: Vec<Dependency>,
-    /// The text has names as they were written, which are resolved at each use.
+    /// The tree is as a client wrote it. Such a definition exists only while a statement builds a table.
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     unbound: bool,
 }
@@ -73,10 +77,9 @@ pub enum Dependency {
     Regclass(Oid),
     /// A user-defined type, or the row type of a relation.
     Type(Oid),
-    /// The list of attributes of a composite type or a relation, where the text relies on their positions and cannot follow a change.
+    /// The list of attributes of a composite type or a relation, where the tree relies on their positions and cannot follow a change.
     Attributes(Oid),
-    /// A type or a relation whose values the text spells out, by the positions of attributes or the names of labels. A
-    /// [`TypeChange`] keeps it up to date.
+    /// A type or a relation of which the tree has a constant or a `ROW(…)`. A [`TypeChange`] keeps it up to date.
     Values(Oid),
     /// The primary key of a table, which lets a grouped query select columns that it does not group by.
     PrimaryKey(Oid),
@@ -115,10 +118,10 @@ impl Dependency {
 
     /// The user-defined function of an identity, or the extension that has a function of this name.
     fn of_function(name: &ast::QualifiedName) -> Option<Self> {
-        if let Some(oid) = name.schema().and_then(identity::routine_of) {
+        if let Some(oid) = name.oid() {
             return Some(Self::Function(oid));
         }
-        let is_namesake = name.schema().is_some_and(|schema| schema != "pg_catalog");
+        let is_namesake = name.extension().is_some();
         let namesake = extension_with_namesake(&name.name).filter(|_| is_namesake);
         let extension = namesake.or_else(|| extension_of_function(&name.name))?;
         Some(Self::Extension(extension.to_owned()))
@@ -126,28 +129,39 @@ impl Dependency {
 
     /// The extension that has an operator.
     fn of_operator(name: &ast::QualifiedName) -> Option<Self> {
-        name.schema().and_then(identity::extension_of).map(|extension| Self::Extension(extension.to_owned()))
+        name.extension().map(|extension| Self::Extension(extension.to_owned()))
     }
 }
 
 impl Definition {
     /// The definition of a tree in stored form. `implied` are dependencies that the tree does not show.
-    pub fn bound(tree: &(impl Walk + Print), implied: Vec<Dependency>) -> Result<Self> {
-        Ok(Self { text: tree.to_sql(), dependencies: dependencies(tree, implied)?, unbound: false })
+    pub fn bound(tree: &Tree, implied: Vec<Dependency>, catalog: &Catalog) -> Result<Self> {
+        let encoded = EncodedTree::new(tree)?;
+        let mut identities = Identities { catalog, found: implied };
+        // The tree is read back, so that one that is too deep to be loaded is refused now.
+        encoded.decode()?.root().walk(&mut identities)?;
+        let mut dependencies = identities.found;
+        dependencies.sort_unstable();
+        dependencies.dedup();
+        Ok(Self { tree: encoded, dependencies, unbound: false })
     }
 
-    /// An expression that cannot be bound yet, because its table is incomplete.
-    pub fn pending(expr: &Expr) -> Self {
-        Self { text: expr.to_sql(), dependencies: Vec::new(), unbound: true }
+    /// An expression that cannot be bound yet, because its table is incomplete. It is a client's, or was loaded from another table.
+    pub fn pending(expr: &Expr) -> Result<Self> {
+        let tree = EncodedTree::new(&Tree::Expression(expr.clone()))?;
+        Ok(Self { tree, dependencies: Vec::new(), unbound: !expr.pos.is_stored() })
     }
 
     /// The default of a serial column.
-    pub fn next_value(sequence: Oid) -> Self {
-        let text = format!("pg_catalog.nextval('{sequence}'::regclass)");
-        Self { text, dependencies: vec![Dependency::Regclass(sequence)], unbound: false }
+    pub fn next_value(sequence: Oid, catalog: &Catalog) -> Result<Self> {
+        let value = constant::store(&Datum::Oid(sequence), DataType::REGCLASS, catalog)?;
+        let operand = Box::new(Literal::Value(value.expect("an OID has a stored form")).into());
+        let argument = ExprKind::Cast { operand, to: Box::new(identity::type_name(DataType::REGCLASS)) };
+        let call = Call::new(QualifiedName::system("nextval", Pos::NONE), vec![argument.into()]);
+        Self::bound(&Tree::Expression(ExprKind::Call(Box::new(call)).into()), Vec::new(), catalog)
     }
 
-    /// Whether it has identities. A [`Definition::pending`] one has none.
+    /// Whether it has identities. An expression that a client wrote has none while it is [`Definition::pending`].
     fn is_bound(&self) -> bool {
         !self.unbound
     }
@@ -162,6 +176,11 @@ impl Definition {
         let calls =
             |on: &Dependency| matches!(on, Dependency::Function(_) | Dependency::Operator(_) | Dependency::Cast(_));
         self.dependencies.iter().any(calls)
+    }
+
+    /// Whether evaluating it may run a user-defined function or the check of a domain.
+    pub fn may_run_code(&self) -> bool {
+        self.calls_routines() || self.dependencies.iter().any(|on| matches!(on, Dependency::Type(_)))
     }
 
     /// The relations that a query reads.
@@ -187,15 +206,17 @@ impl Definition {
 
     /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
     pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
-        self.unmarked(table, false)
+        self.named_expression(table, false)
     }
 
-    fn unmarked(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
-        let mut expr = alluvium_syntax::parse_expression(&self.text)?;
-        if self.is_bound() {
-            expr.walk_mut(&mut markers::Unmark { shows_casts })?;
+    fn named_expression(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
+        let mut expr = self.stored_expression()?;
+        if !self.is_bound() {
+            expr.walk_mut(&mut AsWritten)?;
+            return Ok(expr);
         }
-        if let Some(table) = table.filter(|_| self.is_bound()) {
+        expr.walk_mut(&mut annotations::RemoveAnnotations { shows_casts })?;
+        if let Some(table) = table {
             names::of_expression(&mut expr, table)?;
         }
         Ok(expr)
@@ -203,24 +224,36 @@ impl Definition {
 
     /// The query, with current names. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
-        let mut query = alluvium_syntax::parse_query(&self.text)?;
-        query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
-        names::of_query(&mut query, catalog, None)?;
-        Ok(query)
+        query_of(self.statement(catalog)?)
     }
 
     /// A statement of a routine's body, with current names.
-    pub fn statement(&self, catalog: &Catalog) -> Result<ast::Dml> {
-        let mut statement = alluvium_syntax::parse_dml(&self.text)?;
-        statement.walk_mut(&mut markers::Unmark { shows_casts: false })?;
+    pub fn statement(&self, catalog: &Catalog) -> Result<Dml> {
+        let mut statement = self.stored_statement()?;
+        statement.walk_mut(&mut annotations::RemoveAnnotations { shows_casts: false })?;
         names::of_query(&mut statement, catalog, None)?;
         Ok(statement)
+    }
+
+    fn stored_expression(&self) -> Result<Expr> {
+        match self.tree.decode()? {
+            Tree::Expression(expr) => Ok(expr),
+            Tree::Statement(_) => Err(SqlError::internal("a stored statement is used as an expression")),
+        }
+    }
+
+    fn stored_statement(&self) -> Result<Dml> {
+        match self.tree.decode()? {
+            Tree::Statement(statement) => Ok(statement),
+            Tree::Expression(_) => Err(SqlError::internal("a stored expression is used as a statement")),
+        }
     }
 
     /// The name that an expression over a table has as a column of an index: that of its function or column, also beneath casts,
     /// and otherwise that of the type that it is cast to.
     pub(crate) fn attribute_name(&self, table: &crate::Table) -> Option<String> {
-        let (mut expr, mut cast_to) = (alluvium_syntax::parse_expression(&self.text).ok()?, None);
+        let mut expr = self.stored_expression().ok()?;
+        let mut cast_to = None;
         while let ExprKind::Cast { operand, to } = expr.kind {
             cast_to.get_or_insert(to.name.name);
             expr = *operand;
@@ -229,55 +262,65 @@ impl Definition {
             ExprKind::Call(call) => Some(call.name.0.name),
             ExprKind::Special { form, .. } => Some(form.name().to_owned()),
             ExprKind::Column(column) => {
-                let position = column.parts.last().and_then(|name| identity::column_of(&name.name));
+                let position = column.parts.last().and_then(identity::column_of);
                 position.and_then(|(_, at)| Some(table.columns.get(at)?.name.clone()))
             }
             _ => None,
         };
-        name.into_iter().chain(cast_to).find(|name| !name.starts_with('#'))
+        // A user-defined type has an identity and no name.
+        name.or(cast_to.filter(|name| !name.is_empty()))
     }
 }
 
-/// The dependencies that the identities in a tree show, added to others.
-fn dependencies(tree: &dyn Walk, others: Vec<Dependency>) -> Result<Vec<Dependency>> {
-    let mut found = Identities(others);
-    tree.walk(&mut found)?;
-    found.0.sort_unstable();
-    found.0.dedup();
-    Ok(found.0)
+fn query_of(statement: Dml) -> Result<Box<Query>> {
+    match statement {
+        Dml::Query(query) => Ok(query),
+        _ => Err(SqlError::internal("a stored data change is used as a query")),
+    }
 }
 
-struct Identities(Vec<Dependency>);
+impl Tree {
+    fn root(&mut self) -> &mut dyn Walk {
+        match self {
+            Self::Expression(expr) => expr,
+            Self::Statement(statement) => statement,
+        }
+    }
+}
 
-impl Identities {
+/// Makes a tree a client's again, whose names are looked up along the search path.
+struct AsWritten;
+
+impl VisitorMut for AsWritten {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        expr.pos = Pos::NONE;
+        Ok(())
+    }
+}
+
+/// Collects the dependencies that the identities and constants of a tree show.
+struct Identities<'a> {
+    catalog: &'a Catalog,
+    found: Vec<Dependency>,
+}
+
+impl Identities<'_> {
     fn add_column(&mut self, name: &ast::Ident) {
-        self.0.extend(identity::column_of(&name.name).map(|column| match column {
+        self.found.extend(identity::column_of(name).map(|column| match column {
             (identity::OWN_TABLE, position) => Dependency::OwnColumn(position),
             (relation, position) => Dependency::Column(relation, position),
         }));
     }
-
-    /// The OIDs in a constant of an object identifier type, or of an array of such.
-    fn add_objects(&mut self, text: &str, type_name: &str) {
-        let oids = text.split(['{', '}', ',']).filter_map(|digits| digits.parse::<Oid>().ok());
-        self.0.extend(oids.filter(|oid| *oid >= FIRST_USER_OID).filter_map(|oid| match type_name {
-            "regconfig" | "regdictionary" => Some(Dependency::TextSearch(oid)),
-            "regclass" => Some(Dependency::Regclass(oid)),
-            "regproc" | "regprocedure" => Some(Dependency::Function(oid)),
-            "regtype" => Some(Dependency::Type(element_of_array(oid).unwrap_or(oid))),
-            _ => None,
-        }));
-    }
 }
 
-impl Visitor for Identities {
+impl Visitor for Identities<'_> {
     fn collation(&mut self, name: &ast::CollationName) -> Result<()> {
-        self.0.extend(super::collation::oid_of_identity(&name.0.name).map(Dependency::Collation));
+        self.found.extend(name.0.oid().map(Dependency::Collation));
         Ok(())
     }
 
     fn relation(&mut self, relation: &RelationRef) -> Result<()> {
-        self.0.extend(identity::relation_of(&relation.name).map(Dependency::Relation));
+        self.found.extend(relation.name.oid().map(Dependency::Relation));
         Ok(())
     }
 
@@ -287,20 +330,18 @@ impl Visitor for Identities {
     }
 
     fn function(&mut self, name: &FunctionName) -> Result<()> {
-        self.0.extend(Dependency::of_function(&name.0));
+        self.found.extend(Dependency::of_function(&name.0));
         Ok(())
     }
 
     fn operator(&mut self, name: &ast::OperatorName) -> Result<()> {
-        self.0.extend(name.0.schema().and_then(identity::routine_of).map(Dependency::Operator));
-        self.0.extend(Dependency::of_operator(&name.0));
+        self.found.extend(name.0.oid().map(Dependency::Operator));
+        self.found.extend(Dependency::of_operator(&name.0));
         Ok(())
     }
 
     fn type_name(&mut self, TypeName { name, .. }: &TypeName) -> Result<()> {
-        let of_rows = || identity::relation_of(name).map(Dependency::Relation);
-        let custom = identity::type_of(name).map(Dependency::Type);
-        self.0.extend(custom.or_else(of_rows).or_else(|| Dependency::of_type_name(&name.name)));
+        self.found.extend(name.oid().map(Dependency::Type).or_else(|| Dependency::of_type_name(&name.name)));
         Ok(())
     }
 
@@ -313,10 +354,9 @@ impl Visitor for Identities {
                     }
                 }
             }
-            ExprKind::Cast { operand, to } if to.name.name.starts_with("reg") => {
-                if let Some(Literal::String(text)) = operand.as_literal() {
-                    self.add_objects(text, &to.name.name);
-                }
+            ExprKind::Literal(Literal::Value(value)) => self.found.extend(constant::dependencies(value, self.catalog)?),
+            ExprKind::Annotated { annotation, .. } if let Annotation::Operators(oids) = &**annotation => {
+                self.found.extend(oids.iter().copied().map(Dependency::Operator));
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    ColumnRef, Expr, ExprKind, FromItem, Ident, QualifiedName, Query, QueryBody, Select, Step, TypeName,
+    ColumnRef, Expr, ExprKind, FromItem, Ident, Identity, QualifiedName, Query, QueryBody, Select, Step,
 };
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::text::MAX_NAME_BYTES;
@@ -65,7 +65,7 @@ pub fn entries(from: &[FromItem]) -> Vec<&FromItem> {
 
 /// Names the columns in an expression over a table's row.
 pub(super) fn of_expression(expr: &mut Expr, table: &Table) -> Result<()> {
-    let aliases = HashMap::from_iter([(identity::entry(0), table.name.clone())]);
+    let aliases = HashMap::from_iter([(0, table.name.clone())]);
     expr.walk_mut(&mut Names { source: Source::Row(table), aliases })
 }
 
@@ -91,17 +91,16 @@ pub fn own_entries(query: &Query) -> Vec<&FromItem> {
 struct Unnamed<'s, 'a> {
     source: &'s Source<'a>,
     names: UniqueNames,
-    given: HashMap<String, String>,
+    given: HashMap<usize, String>,
 }
 
 impl Unnamed<'_, '_> {
     fn name_entries(&mut self, entries: Vec<&FromItem>) -> Result<()> {
         for entry in entries {
             if let FromItem::Relation { relation, alias: Some(alias), .. } = entry
-                && identity::is_entry(&alias.name.name)
+                && let Some(number) = identity::entry_of(alias.name.identity.as_deref())
             {
-                self.given
-                    .insert(alias.name.name.clone(), self.names.take(&self.source.relation(&relation.name)?.name));
+                self.given.insert(number, self.names.take(&self.source.relation(&relation.name)?.name));
             }
         }
         Ok(())
@@ -135,6 +134,9 @@ impl Visitor for Aliases {
     fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
         let Some((target, sources)) = statement.target_and_sources() else { return Ok(()) };
         self.written.extend(target.alias.iter().map(|alias| alias.name.clone()));
+        if let Some(returning) = statement.returning() {
+            self.written.extend(returning.old.iter().chain(&returning.new).map(|row| row.name.clone()));
+        }
         self.select(&Select { from: sources.to_vec(), ..Select::default() })
     }
 
@@ -171,7 +173,7 @@ fn missing(oid: Oid) -> SqlError {
 impl Source<'_> {
     fn relation(&self, stored: &QualifiedName) -> Result<QualifiedName> {
         let Self::Query { catalog, search_path, ctes } = self else { return Ok(stored.clone()) };
-        let found = match (identity::relation_of(stored), stored.schema()) {
+        let found = match (stored.oid(), stored.schema()) {
             (Some(oid), _) => catalog.relation_by_oid(oid).ok_or_else(|| missing(oid))?,
             (None, None) => return Ok(stored.clone()),
             (None, schema) => catalog.require_relation(schema, &stored.name, &[])?,
@@ -182,7 +184,7 @@ impl Source<'_> {
     }
 
     fn name_column(&self, column: &mut Ident) -> Result<()> {
-        let Some((oid, position)) = identity::column_of(&column.name) else { return Ok(()) };
+        let Some((oid, position)) = identity::column_of(column) else { return Ok(()) };
         let name = match self {
             // A field of another row type. The binder and the deparser, which have a catalog, know its identity.
             Self::Row(_) if oid != identity::OWN_TABLE => return Ok(()),
@@ -191,21 +193,26 @@ impl Source<'_> {
             }
             Self::Query { catalog, .. } => catalog.attribute_name(oid, position).map(str::to_owned),
         };
-        column.name = name.ok_or_else(|| missing(oid))?;
+        *column = Ident::new(name.ok_or_else(|| missing(oid))?);
         Ok(())
     }
 }
 
 struct Names<'a> {
     source: Source<'a>,
-    /// The names of the entries that are called after their relations.
-    aliases: HashMap<String, String>,
+    /// The names of the entries that are called after their relations, by their numbers.
+    aliases: HashMap<usize, String>,
 }
 
 impl Names<'_> {
-    fn name_entry(&self, alias: &mut String) {
-        if let Some(name) = self.aliases.get(alias.as_str()) {
-            alias.clone_from(name);
+    /// The name of the entry with an identity, if that is one of an entry.
+    fn entry_name(&self, identity: Option<&Identity>) -> Option<Ident> {
+        self.aliases.get(&identity::entry_of(identity)?).map(Ident::new)
+    }
+
+    fn name_entry(&self, alias: &mut Ident) {
+        if let Some(name) = self.entry_name(alias.identity.as_deref()) {
+            *alias = name;
         }
     }
 }
@@ -219,14 +226,18 @@ impl VisitorMut for Names<'_> {
     }
 
     fn query(&mut self, query: &mut Query) -> Result<()> {
-        query.locking.iter_mut().flat_map(|lock| &mut lock.of).for_each(|entry| self.name_entry(&mut entry.name));
+        for entry in query.locking.iter_mut().flat_map(|lock| &mut lock.of) {
+            if let Some(name) = self.entry_name(entry.identity.as_deref()) {
+                *entry = name.into();
+            }
+        }
         Ok(())
     }
 
     fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
         if let FromItem::Relation { relation, alias, .. } = item {
             relation.name = self.source.relation(&relation.name)?;
-            alias.iter_mut().for_each(|alias| self.name_entry(&mut alias.name.name));
+            alias.iter_mut().for_each(|alias| self.name_entry(&mut alias.name));
             alias.take_if(|alias| alias.name.name == relation.name.name && alias.columns.is_empty());
         }
         Ok(())
@@ -234,10 +245,10 @@ impl VisitorMut for Names<'_> {
 
     fn column(&mut self, column: &mut ColumnRef) -> Result<()> {
         match column.parts.as_mut_slice() {
-            [entry] if column.star => self.name_entry(&mut entry.name),
+            [entry] if column.star => self.name_entry(entry),
             [name] => self.source.name_column(name)?,
             [entry, name] => {
-                self.name_entry(&mut entry.name);
+                self.name_entry(entry);
                 self.source.name_column(name)?;
             }
             _ => {}
@@ -251,12 +262,5 @@ impl VisitorMut for Names<'_> {
             Step::Field(name) => self.source.name_column(name),
             _ => Ok(()),
         })
-    }
-
-    fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
-        if identity::relation_of(&name.name).is_some() {
-            name.name = self.source.relation(&name.name)?;
-        }
-        Ok(())
     }
 }

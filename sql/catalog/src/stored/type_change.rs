@@ -1,21 +1,23 @@
-//! [`TypeChange`]: the update of definitions that spell out values of a type whose attributes or labels have changed.
+//! [`TypeChange`]: the update of definitions that spell out values of a type whose attributes have changed.
 //!
-//! A new attribute is NULL in each value, and a dropped one is left out, as in the values that tables store.
+//! A new attribute is NULL in each value, and a dropped one is left out, as in the values that tables store. Where the type of an
+//! attribute changes, the field of a constant is converted through its text.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
-use alluvium_syntax::ast::{Expr, ExprKind, FromItem, Ident, Literal};
-use alluvium_syntax::{Print, VisitorMut, Walk};
-use alluvium_types::codec::{decode_shaped, encode_shaped};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_syntax::VisitorMut;
+use alluvium_syntax::ast::{Expr, ExprKind, FromItem, Ident, Literal, TypedValue};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{BaseType, DataType, text};
+use alluvium_types::{Array, BaseType, DataType, Datum, Record, text};
 
-use super::{Definition, Dependency, UniqueNames, identity, markers};
+use super::format::EncodedTree;
+use super::{Definition, Dependency, UniqueNames, annotations, constant};
 use crate::persistence::object::Object;
 use crate::{Catalog, CustomType, CustomTypeKind, Function, KeySource, Oid, SqlBody, Table, View};
 
-/// A change of one composite type, relation or enum.
+/// A change of one composite type or relation.
 pub struct TypeChange {
     object: Oid,
     /// The current catalog with the object's old definition.
@@ -41,36 +43,71 @@ impl TypeChange {
         let Some(mut row) = self.now.row_with_definitions(dependent) else { return Ok(None) };
         for definition in definitions(&mut row) {
             if Self::dependencies(self.object).iter().any(|on| definition.dependencies.contains(on)) {
-                // No expression outside a query has a subquery, so none reads as a statement.
-                definition.text = match alluvium_syntax::parse_dml(&definition.text) {
-                    Ok(statement) => self.text_of(statement),
-                    Err(_) => self.text_of(alluvium_syntax::parse_expression(&definition.text)?),
-                }?;
+                let mut tree = definition.tree.decode()?;
+                tree.root().walk_mut(self)?;
+                definition.tree = EncodedTree::new(&tree)?;
             }
         }
         Ok(Some(row))
     }
 
-    fn text_of(&mut self, mut tree: impl Walk + Print) -> Result<String> {
-        tree.walk_mut(self)?;
-        Ok(tree.to_sql())
-    }
-
     /// Turns a list with an item for each old attribute into one for the new attributes.
     fn rearrange<T>(&self, items: &mut Vec<T>, mut added: impl FnMut(&str, DataType) -> T) {
         let positions = self.then.attributes(self.object).into_iter().flatten().map(|(at, ..)| at);
-        let mut old: std::collections::BTreeMap<usize, T> = positions.zip(items.drain(..)).collect();
+        let mut old: BTreeMap<usize, T> = positions.zip(items.drain(..)).collect();
         let attributes = self.now.attributes(self.object).into_iter().flatten();
         items.extend(attributes.map(|(at, name, of)| old.remove(&at).unwrap_or_else(|| added(name, of))));
     }
 
-    /// The new text of a constant.
-    fn constant(&self, written: &str, data_type: DataType) -> Result<String> {
+    /// Brings a constant up to date, if it is a row or an array of rows.
+    fn update_constant(&self, stored: &mut TypedValue) -> Result<()> {
+        let (value, data_type) = constant::load(stored, &self.then)?;
+        if data_type.base == BaseType::Record {
+            let updated = constant::store(&self.value(&value, data_type)?, data_type, &self.now)?;
+            *stored = updated.expect("a row has a stored form");
+        }
+        Ok(())
+    }
+
+    /// A value with the current attributes in all rows that it contains.
+    fn value(&self, old: &Datum, data_type: DataType) -> Result<Datum> {
+        alluvium_base::supervision::descend()?;
+        let record = match old {
+            Datum::Record(record) => record,
+            Datum::Array(array) if data_type.base == BaseType::Record => {
+                let elements =
+                    array.elements.iter().map(|item| self.value(item, array.element)).collect::<Result<_>>()?;
+                let dimensions = array.dimensions.clone();
+                return Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions, elements })));
+            }
+            other => return Ok(other.clone()),
+        };
+        let row_type = self.now.row_type(data_type);
+        let row_type =
+            row_type.ok_or_else(|| SqlError::internal("a constant is a row of a type that does not exist"))?;
+        let object = row_type.relation.expect("a named row type has an OID");
+        let old_fields = self.then.attributes(object).into_iter().flatten().zip(&record.values);
+        let old_fields: BTreeMap<_, _> = old_fields.map(|((at, _, of), field)| (at, (of, field))).collect();
+        let field = |(at, _, to): (usize, &str, DataType)| match old_fields.get(&at) {
+            None | Some((_, Datum::Null)) => Ok(Datum::Null),
+            Some((from, field)) if *from == to => self.value(field, to),
+            Some((from, field)) => self.converted(field, *from, to),
+        };
+        let fields = self.now.attributes(object).into_iter().flatten().map(field).collect::<Result<_>>()?;
+        Ok(Record::datum(&row_type, fields))
+    }
+
+    /// A field whose attribute has a new type. 0A000 if that is a domain, whose checks cannot run here.
+    fn converted(&self, field: &Datum, from: DataType, to: DataType) -> Result<Datum> {
+        if to.has_domain() {
+            return Err(SqlError::unsupported(
+                "changing an attribute to a domain while a definition has a value of it",
+            ));
+        }
         let context = |catalog: &Arc<Catalog>| EvalContext::detached_with(Some(Arc::clone(catalog) as _));
-        let (value, mut bytes) = (text::parse(written, data_type, &context(&self.then))?, Vec::new());
-        encode_shaped(&value, self.then.shape(data_type)?.as_ref(), &mut bytes);
-        let value = decode_shaped(data_type, self.now.shape(data_type)?.as_ref(), &bytes)?;
-        text::to_string(&value, data_type, &context(&self.now))
+        let written = text::to_string(field, from, &context(&self.then))?;
+        text::parse(&written, to, &context(&self.now))
+            .map_err(|error| error.add_context("while converting a constant of a stored definition"))
     }
 }
 
@@ -78,33 +115,27 @@ impl VisitorMut for TypeChange {
     fn from_item(&mut self, item: &mut FromItem) -> Result<()> {
         if let FromItem::Functions(item) = item
             && let ([(call, _)], Some(alias)) = (item.functions.as_mut_slice(), &mut item.alias)
-            && markers::row_of(call, self.object).is_some()
+            && annotations::row_of(call, self.object).is_some()
         {
             let mut names = UniqueNames::default();
             alias.columns.iter().for_each(|column| _ = names.take(&column.name));
             let ordinality = alias.columns.pop();
-            self.rearrange(&mut alias.columns, |name, _| Ident::new(names.take(name.trim_start_matches('#'))));
+            self.rearrange(&mut alias.columns, |name, _| Ident::new(names.take(name)));
             alias.columns.extend(ordinality);
         }
         Ok(())
     }
 
     fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Some(Expr { kind: ExprKind::Row { fields, explicit }, .. }) = markers::row_of(expr, self.object) {
+        if let Some(Expr { kind: ExprKind::Row { fields, explicit }, .. }) = annotations::row_of(expr, self.object) {
             // The name of any other type would be a dependency.
             self.rearrange(fields, |_, of| match crate::dependents::of_type(of) {
-                None => markers::implicit_cast(Literal::Null.into(), of.bare()),
+                None => annotations::implicit_cast(Literal::Null.into(), of.bare()),
                 Some(_) => Literal::Null.into(),
             });
             *explicit |= fields.len() < 2;
-        } else if let ExprKind::Cast { operand, to } = &mut expr.kind
-            && let ExprKind::Literal(Literal::String(written)) = &mut operand.kind
-            && identity::type_of(&to.name).is_some()
-            && let Some(data_type) = self.then.type_of_syntax(to, &[])
-            && (data_type.base == BaseType::Record || data_type.base.is_custom_range())
-            && self.then.objects_in([data_type]).contains(&self.object)
-        {
-            *written = self.constant(written, data_type)?;
+        } else if let ExprKind::Literal(Literal::Value(stored)) = &mut expr.kind {
+            self.update_constant(stored)?;
         }
         Ok(())
     }

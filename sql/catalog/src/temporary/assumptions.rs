@@ -110,8 +110,12 @@ fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, O
             let (at, _, data_type) = catalog.attributes(oid)?.into_iter().find(|(at, ..)| at == position)?;
             return Some(vec![(at, Some(data_type))]);
         }
-        Dependency::Attributes(_) | Dependency::Values(_) => {
+        Dependency::Attributes(_) => {
             return Some(catalog.attributes(oid)?.into_iter().map(|(at, ..)| (at, None)).collect());
+        }
+        // The fields of a constant cannot be read as other types.
+        Dependency::Values(_) => {
+            return Some(catalog.attributes(oid)?.into_iter().map(|(at, _, of)| (at, Some(of))).collect());
         }
         Dependency::PrimaryKey(_) => catalog.table(oid).is_some_and(|table| table.has_primary_key()),
         Dependency::Relation(_) | Dependency::Regclass(_) | Dependency::Type(_) => {

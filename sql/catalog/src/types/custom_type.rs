@@ -120,9 +120,6 @@ impl Catalog {
     /// A user-defined type or the row type of a relation, by name: in a schema, or else in the first one of the path that has
     /// it. `_name` is an array.
     pub fn type_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Option<DataType> {
-        if let (None, Some(oid)) = (schema, name.strip_prefix('#').and_then(|digits| digits.parse().ok())) {
-            return self.type_of_oid(oid);
-        }
         let temporary = search_path.iter().map(String::as_str).find(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX));
         let in_schema = |schema: &str, name: &str| {
             let schema = self.schema_oid(schema)?;
@@ -142,10 +139,13 @@ impl Catalog {
         named(name).or_else(|| named(name.strip_prefix('_')?).map(DataType::array_type))
     }
 
-    /// The same of a type name in a statement.
+    /// The same of a type name in a statement, or of an identity in a stored definition.
     pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
-        let found =
-            self.type_named(name.name.schema(), &name.name.name, search_path).filter(|_| name.modifiers.is_empty())?;
+        let found = match name.name.oid() {
+            Some(oid) => self.type_of_oid(oid),
+            None => self.type_named(name.name.schema(), &name.name.name, search_path),
+        };
+        let found = found.filter(|_| name.modifiers.is_empty())?;
         Some(if name.array_bounds.is_empty() { found } else { found.array_type() })
     }
 
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn rows_of_types_keep_their_format() {
         let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;
-        let positive = r##"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":{"text":"1"},"checks":[{"oid":16403,"name":"above","expression":{"text":"VALUE > 0"}}]}},"privileges":[]}"##;
+        let positive = r#"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":{"tree":"0101010302"},"checks":[{"oid":16403,"name":"above","expression":{"tree":"0101010201"}}]}},"privileges":[]}"#;
         for stored in [mood, positive] {
             let read: CustomType = serde_json::from_str(stored).expect("it is readable");
             assert_eq!(serde_json::to_string(&read).expect("it can be written"), stored);

@@ -119,7 +119,7 @@ impl DdlTransaction<'_> {
         PlanContext {
             catalog: Arc::clone(&self.catalog),
             search_path: self.owner_search_path.as_deref().unwrap_or(self.context.search_path),
-            eval: Arc::clone(self.context.eval),
+            eval: Arc::clone(self.context.eval).into(),
             parameter_hints: &[],
             variables: self.variables.map_or(VariableScope::None, VariableScope::Constants),
             source: self.variables.map_or("", |variables| variables.source),

@@ -1,7 +1,6 @@
 //! ANALYZE for the objects of CREATE STATISTICS: distinct combinations, functional dependencies and common combinations.
 
 use std::hash::{BuildHasher, Hash, Hasher};
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
@@ -26,10 +25,17 @@ pub(crate) fn gather(
     sample: &Sample,
     rows: f64,
 ) -> Result<Option<ExtendedStatistics>> {
-    if object.target == Some(0) || !work.can_gather(object, table)? {
+    if object.target == Some(0) {
         return Ok(None);
     }
-    let (types, sample) = key_values(work, table, object, sample)?;
+    let mut values = None;
+    let mut evaluate = || key_values(work, table, object, sample).map(|found| values = Some(found));
+    // An expression is code of the table's owner, which must not get the rights of the role that runs ANALYZE.
+    match object.expressions.is_empty() {
+        true => evaluate()?,
+        false => work.context.eval.session.as_owner(table.owner, &mut evaluate)?,
+    }
+    let (types, sample) = values.expect("the keys have been evaluated");
     if sample.rows.is_empty() {
         return Ok(None);
     }
@@ -69,15 +75,14 @@ fn key_values(
     object: &StatisticsObject,
     sample: &Sample,
 ) -> Result<(Vec<DataType>, Sample)> {
-    // Without a session, not even the check of a domain can call a routine.
-    let eval = &Arc::new(work.context.eval.without_session());
+    let eval = work.context.eval;
     let mut types: Vec<DataType> = object.columns.iter().map(|at| table.columns[*at].data_type).collect();
     let mut expressions = Vec::new();
     for (_, expr) in statistics_expressions(object, table, eval)?.iter() {
         types.push(if expr.data_type().is_unknown() { DataType::TEXT } else { expr.data_type() });
         let simple = SimpleExpr::new(expr, eval)?;
         expressions
-            .push(simple.ok_or_else(|| SqlError::internal("an immutable expression requires a statement context"))?);
+            .push(simple.ok_or_else(|| SqlError::unsupported("reading the snapshot in a statistics expression"))?);
     }
     let read: Vec<usize> = (0..table.columns.len()).filter(|at| object.reads(*at)).collect();
     let (evaluator, statement, mut rows) = (Evaluator::new(eval), work.statement(), Vec::new());

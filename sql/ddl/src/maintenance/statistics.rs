@@ -4,7 +4,6 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::relations::extended_statistics::{MAX_STATISTICS_KEYS, StatisticsKind, StatisticsObject};
 use alluvium_catalog::{Oid, Relation, Table, class};
-use alluvium_executor::table::require_immutable;
 use alluvium_syntax::ast::{self, AlterObject, CreateStatistics, ObjectAction};
 use alluvium_types::DataType;
 
@@ -73,13 +72,6 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateStatistics
     }
     if object.expressions.iter().enumerate().any(|(at, own)| object.expressions[..at].contains(own)) {
         return error(SqlState::DUPLICATE_COLUMN, "duplicate expression in statistics definition");
-    }
-    if !work.can_gather(&object, &table)? {
-        let message = format!(
-            "ANALYZE will skip {NOUN} \"{}\": it evaluates only immutable expressions of built-in functions",
-            object.name
-        );
-        work.warning_of(SqlState::FEATURE_NOT_SUPPORTED, message);
     }
     work.put_statistics_object(table.oid, object)
 }
@@ -203,19 +195,6 @@ pub(crate) fn find_root(
 }
 
 impl DdlTransaction<'_> {
-    /// Whether ANALYZE evaluates the expressions of an object. Any but immutable built-in functions could use the rights of the role
-    /// that runs ANALYZE.
-    pub(crate) fn can_gather(&self, object: &StatisticsObject, table: &Table) -> Result<bool> {
-        for definition in &object.expressions {
-            if definition.calls_routines()
-                || require_immutable(&self.bind_stored(definition, table, None)?, "").is_err()
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// An object of the current role and its table, locked. With `is_dropped`, owning the schema is enough.
     pub(crate) fn lock_statistics_object(
         &mut self,

@@ -101,7 +101,7 @@ impl DdlTransaction<'_> {
         }
         let rechecks = self.rechecks_of(old, at)?;
         let mut table = Table::clone(old);
-        table.columns[at].generated = Some(alluvium_catalog::stored::Definition::pending(expr));
+        table.columns[at].generated = Some(alluvium_catalog::stored::Definition::pending(expr)?);
         let computed = self.define_generated(&mut table, at)?.expect("it is generated");
         self.rewrite_computed(old, table, vec![(at, computed)])?;
         self.recheck(rechecks)

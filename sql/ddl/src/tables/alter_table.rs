@@ -264,7 +264,8 @@ impl DdlTransaction<'_> {
         let default = match (&column.default, column.identity) {
             (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
             (None, Some(identity)) => {
-                Some(self.check_default(&Definition::next_value(identity.sequence), &name, column.data_type)?)
+                let next_value = Definition::next_value(identity.sequence, &self.catalog)?;
+                Some(self.check_default(&next_value, &name, column.data_type)?)
             }
             (None, None) => None,
         };

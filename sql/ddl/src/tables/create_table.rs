@@ -228,7 +228,7 @@ impl DdlTransaction<'_> {
                     if column.generated.is_some() {
                         return Err(multiple("generation clauses", table, &name));
                     }
-                    column.generated = Some(Definition::pending(expr));
+                    column.generated = Some(Definition::pending(expr)?);
                 }
                 kind => {
                     if matches!(kind, ast::ConstraintKind::Key(key) if key.primary) {
@@ -248,7 +248,7 @@ impl DdlTransaction<'_> {
             }
             let spec = SequenceSpec { data_type: Some(data_type), ..SequenceSpec::default() };
             let sequence = self.column_sequence(table, (&name, position), &spec, false)?;
-            column.default = Some(Definition::next_value(sequence));
+            column.default = Some(Definition::next_value(sequence, &self.catalog)?);
         }
         if let Some((always, spec)) = identity {
             if column.default.is_some() {
@@ -280,11 +280,7 @@ impl DdlTransaction<'_> {
     pub fn define_generated(&mut self, table: &mut Table, at: usize) -> Result<Option<BoundExpr>> {
         let data_type = table.columns[at].data_type;
         let Some(written) = &table.columns[at].generated else { return Ok(None) };
-        // The positions in this tree are those of the pending text, not of the statement.
-        let (written, source) = (written.expression(None)?, std::mem::take(&mut self.source));
-        let definition = self.define_over(&written, table, Some(data_type.beneath()));
-        self.source = source;
-        let definition = definition?;
+        let definition = self.define_over(&written.expression(None)?, table, Some(data_type.beneath()))?;
         for other in definition.columns().map(|at| &table.columns[at]) {
             if other.generated.is_some() {
                 let message = format!("cannot use generated column \"{}\" in column generation expression", other.name);

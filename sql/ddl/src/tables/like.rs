@@ -46,7 +46,7 @@ impl LikeClauses {
             let mut copy = Column {
                 not_null: column.not_null,
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
-                generated: generated.as_ref().map(Definition::pending),
+                generated: generated.as_ref().map(Definition::pending).transpose()?,
                 collation: column.collation,
                 tuning: alluvium_catalog::ColumnTuning {
                     storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),

@@ -34,8 +34,8 @@ fn every_kind_comes_back() {
     let mut column = Column::new("b", DataType::INT4);
     column.missing = Datum::Int4(-7);
     let mut table = Table::new(20_000, 2200, "t", vec![Column::new("a", DataType::TEXT), column], tree);
-    let condition = alluvium_syntax::parse_expression(r##""#0.1" > 'x'::text"##).unwrap();
-    let expression = alluvium_catalog::stored::Definition::bound(&condition, Vec::new()).unwrap();
+    let condition = alluvium_syntax::parse_expression("a > 'x'::text").unwrap();
+    let expression = alluvium_catalog::stored::Definition::pending(&condition).unwrap();
     table.checks.push(Check {
         oid: 20_001,
         name: "c".into(),

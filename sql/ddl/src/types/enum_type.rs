@@ -97,9 +97,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, existing_label(&to)));
             }
             labels[at].name = to;
-            let before = std::sync::Arc::clone(&work.catalog);
-            work.put(Object::Type(new))?;
-            work.follow_values(old.oid, &before)
+            work.put(Object::Type(new))
         }
         TypeAction::RenameAttribute { .. } | TypeAction::Attributes(_) => {
             Err(SqlError::internal("an enum has no attributes"))

@@ -113,7 +113,6 @@ impl DdlTransaction<'_> {
         if drops || !added.is_empty() {
             let needs_value = added.iter().filter_map(|at| after.type_at(*at)).any(|of| self.refuses_null(of));
             self.refuse_fixed_lists(object, needs_value)?;
-            self.follow_values(object, old)?;
         }
         // Stored values would have to get the new column's value.
         let fills = self.catalog.table(object).is_some_and(|table| {
@@ -134,6 +133,9 @@ impl DdlTransaction<'_> {
             }
             self.require_unused(&table, "ALTER TABLE")?;
             self.put_table(Table::clone(&table))?;
+        }
+        if drops || retypes || !added.is_empty() {
+            self.follow_values(object, old)?;
         }
         // The conditions of a domain are compiled with the positions of fields.
         let mut domains = Vec::new();
@@ -166,7 +168,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Updates the definitions that spell out values of a locked type or relation. `old` has its definition before the change.
-    pub fn follow_values(&mut self, object: Oid, old: &Catalog) -> Result<()> {
+    fn follow_values(&mut self, object: Oid, old: &Catalog) -> Result<()> {
         let dependents = TypeChange::dependencies(object).into_iter().flat_map(|on| self.catalog.dependents_on(&on));
         let rows: std::collections::BTreeSet<Oid> = dependents.map(Dependent::row).collect();
         if rows.is_empty() {

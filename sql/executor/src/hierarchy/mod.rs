@@ -145,7 +145,8 @@ impl Members {
         let table = adapted.unwrap_or(newest);
         let eval =
             Arc::new(alluvium_types::functions::EvalContext { known_catalog: Default::default(), ..cx.eval().clone() });
-        let context = PlanContext { catalog: catalog.clone(), eval: eval.clone(), ..detached_context(cx.eval()) };
+        let context =
+            PlanContext { catalog: catalog.clone(), eval: eval.clone().into(), ..detached_context(cx.eval()) };
         let relation = plan_member(table, &self.root, &self.plan, &context)?;
         let (writer, key) = compile_member(&relation, &partition_key(table, &self.root, &context)?, &eval)?;
         let writer = writer.with_capture(crate::TableCapture::of(table, catalog, &eval)?);

@@ -41,6 +41,7 @@ pub(crate) use writes::trigger::bind_trigger_condition;
 
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
+use crate::plan_eval::WrittenStrings;
 use crate::{PlanContext, StatementKind};
 
 #[derive(Clone, Debug)]
@@ -208,6 +209,9 @@ pub struct Binder<'c> {
     at_top_level: bool,
     /// Whether the current expression is part of a definition from the catalog, in which built-in functions come first.
     in_stored: bool,
+    /// The user-defined operators that the current expression of a stored definition applies without naming them.
+    implied_operators: Vec<Oid>,
+    written_strings: WrittenStrings,
     /// Present while a definition is bound for the catalog.
     recorder: Option<Box<definition::Recorder>>,
     /// The column of `MERGE_ACTION()`, while the RETURNING list of a MERGE is bound.
@@ -239,6 +243,8 @@ impl<'c> Binder<'c> {
             has_source: !context.source.is_empty(),
             at_top_level: false,
             in_stored: false,
+            implied_operators: Vec::new(),
+            written_strings: WrittenStrings::default(),
             recorder: None,
             merge_action: None,
             has_collations: collation::catalog_of(context).has_collations(),
@@ -313,7 +319,7 @@ impl<'c> Binder<'c> {
         if self.has_source { pos.mark(error, self.context.source) } else { error }
     }
 
-    /// Binds the text of another stored definition. It is not recorded, and its errors have no position in the statement.
+    /// Binds another stored definition. It is not recorded, and its errors have no position in the statement.
     fn in_definition<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
         let bound = bind(self);

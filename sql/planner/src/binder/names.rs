@@ -35,6 +35,8 @@ pub(crate) struct Item {
     pub is_value: bool,
     /// The arguments of a routine, which the whole row of a relation hides.
     pub is_arguments: bool,
+    /// The merged columns of `USING (…) AS name`. As in PostgreSQL, their row is not NULL where an outer join has found none.
+    pub is_using_alias: bool,
     /// The table whose columns the query has renamed: its whole row keeps their names.
     pub renamed: Option<Scan>,
     /// The named type of its rows, unless it is a table.
@@ -166,6 +168,7 @@ impl Item {
             marker: None,
             is_value: false,
             is_arguments: false,
+            is_using_alias: false,
             renamed: None,
             row: None,
             tables_below: Vec::new(),

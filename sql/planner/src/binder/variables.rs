@@ -162,7 +162,7 @@ impl<'c> Binder<'c> {
         }
         let mut value = self.variable_value(variable)?;
         for field in &parts[variable.names.len()..] {
-            value = self.field(value, &field.name)?;
+            value = self.field(value, field)?;
         }
         Ok(Some(value))
     }

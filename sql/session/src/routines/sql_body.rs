@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Function};
 use alluvium_planner::binder::Variables;
-use alluvium_syntax::Print;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
@@ -40,9 +40,11 @@ fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Resul
     }
     let parsed = match (&function.body, &catalog) {
         (Some(body), Some(catalog)) => {
+            let deparser = Deparser { catalog, search_path: &[], eval: &nested.eval };
             let bound = body.statements().iter().map(|definition| {
                 let ast = Statement::Dml(definition.statement(catalog)?);
-                Ok(ParsedStatement { text: ast.to_sql(), ast, source: Arc::from(""), in_implicit_block: true })
+                let text = deparser.body_statement(definition, function, false)?;
+                Ok(ParsedStatement { text, ast, source: Arc::from(""), in_implicit_block: true })
             });
             bound.collect::<Result<_>>()?
         }

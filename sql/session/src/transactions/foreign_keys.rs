@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
-use alluvium_catalog::{Catalog, ForeignKeyAction, Oid, collation};
+use alluvium_catalog::{Catalog, ForeignKeyAction, Oid};
 use alluvium_executor::Execution;
 use alluvium_executor::events::{StatementEvents, TakenKey};
 use alluvium_executor::table::{ForeignKeyAccess, KeyPlace, RunContext};
@@ -202,8 +202,8 @@ fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> St
     }
     let key = access.constraint();
     let own = catalog.column_collation(&access.child().columns[key.columns[at]]).and_then(|oid| catalog.collation(oid));
-    match access.nondeterministic_collation(key.parent_columns[at], catalog) {
-        Some(oid) => format!(" COLLATE {}", quote_identifier(&collation::identity(oid))),
+    match access.nondeterministic_collation(key.parent_columns[at], catalog).and_then(|oid| catalog.collation(oid)) {
+        Some(found) => format!(" COLLATE {}", catalog.qualified_name(found.schema, &found.name)),
         None if own.is_some_and(|own| !own.deterministic) => " COLLATE pg_catalog.\"C\"".to_owned(),
         None => String::new(),
     }

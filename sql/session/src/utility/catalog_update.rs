@@ -39,7 +39,7 @@ impl CatalogUpdate<'_> {
     /// The query for the keys of its rows, and their new values.
     fn query(&self) -> Dml {
         let (qualifiers, name) = (vec!["pg_catalog".to_owned()], self.target.data_type.to_owned());
-        let data_type = TypeName::new(QualifiedName { qualifiers, name, pos: Pos::NONE });
+        let data_type = TypeName::new(QualifiedName::at(qualifiers, name, Pos::NONE));
         let value =
             Expr::new(ExprKind::Cast { operand: Box::new(self.value.clone()), to: Box::new(data_type) }, Pos::NONE);
         let keys = self.target.keys.iter().map(|name| Expr::column(Ident::new(*name)));

@@ -171,14 +171,14 @@ impl SessionContext {
                     problems.add(database, Some(relation), None, problem)
                 })
             };
-            let calls_routines = |index: &Arc<Index>| index.definitions().any(Definition::calls_routines);
-            let outcome = if !table.indexes.iter().any(calls_routines) {
+            let has_code = |index: &Arc<Index>| index.definitions().any(Definition::may_run_code);
+            let outcome = if !table.indexes.iter().any(has_code) {
                 check(table, &eval)
             } else if catalog.database_oid() == self.database {
                 self.restricted(table.owner, || check(table, caller))
             } else {
-                // The functions of another database cannot be run.
-                let indexes = table.indexes.iter().filter(|index| !calls_routines(index)).cloned().collect();
+                // The functions and domains of another database cannot be run.
+                let indexes = table.indexes.iter().filter(|index| !has_code(index)).cloned().collect();
                 check(&Arc::new(Table { indexes, ..Table::clone(table) }), &eval)
             };
             match outcome {

@@ -14,6 +14,17 @@ impl Dml {
         }
     }
 
+    /// The RETURNING of a data change.
+    pub fn returning(&self) -> Option<&Returning> {
+        match self {
+            Self::Insert(insert) => Some(&insert.returning),
+            Self::Update(update) => Some(&update.returning),
+            Self::Delete(delete) => Some(&delete.returning),
+            Self::Merge(merge) => Some(&merge.returning),
+            Self::Query(_) => None,
+        }
+    }
+
     /// The relation that a data change writes, the columns that it names there, and its RETURNING.
     pub fn written_mut(&mut self) -> Option<(&mut WriteTarget, Vec<&mut ColumnTarget>, &mut Returning)> {
         match self {

@@ -1,7 +1,8 @@
 //! Scalar expressions, function calls and windows.
 
 use super::{
-    CollationName, ColumnRef, FunctionName, Ident, OperatorName, OrderBy, Pos, QualifiedName, Query, TypeName,
+    Annotation, CollationName, ColumnRef, FunctionName, Ident, OperatorName, OrderBy, Pos, QualifiedName, Query,
+    TypeName, TypedValue,
 };
 
 /// A scalar expression.
@@ -81,6 +82,8 @@ pub enum ExprKind {
     Json(Box<super::JsonCall>),
     /// A function of SQL/XML.
     Xml(Box<super::XmlCall>),
+    /// An expression with a note of the binder. It has no syntax.
+    Annotated { annotation: Box<Annotation>, operand: Box<Expr> },
 }
 
 /// A constant. A minus sign before a number is part of it.
@@ -98,6 +101,8 @@ pub enum Literal {
     String(String),
     /// `B'01'` as `b01`, `X'1F'` as `x1F`: input for the type `bit`.
     Bits(String),
+    /// A string that the binder has read as a value of a type. It has no syntax.
+    Value(TypedValue),
 }
 
 /// A selection from an array or a row.
@@ -348,6 +353,11 @@ impl Expr {
     pub fn column(name: Ident) -> Self {
         let pos = name.pos;
         Self::new(ExprKind::Column(ColumnRef { parts: vec![name], star: false }), pos)
+    }
+
+    /// The same expression with an annotation around it.
+    pub fn annotated(self, annotation: Annotation) -> Self {
+        ExprKind::Annotated { annotation: Box::new(annotation), operand: Box::new(self) }.into()
     }
 
     /// The name, if this is a column reference of one part.

@@ -1,5 +1,6 @@
 //! The syntax tree. All nodes are exported from this module.
 
+mod bound;
 mod change;
 mod copy;
 mod cursor;
@@ -20,6 +21,7 @@ mod transaction;
 mod trigger;
 mod xml;
 
+pub use bound::*;
 pub use copy::*;
 pub use cursor::*;
 pub use ddl::*;

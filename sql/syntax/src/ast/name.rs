@@ -4,7 +4,7 @@
 
 use alluvium_base::error::SqlError;
 
-use super::Expr;
+use super::{Expr, Identity};
 
 /// Byte offset of a node in the query string. All positions are equal, so trees compare by their contents.
 #[derive(Clone, Copy, Debug, Eq)]
@@ -69,18 +69,30 @@ impl Default for Pos {
 }
 
 /// An identifier: unquoted or folded to lower case, and cut to 63 bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ident {
     /// The name as the catalog has it.
     pub name: String,
     /// Its position.
     pub pos: Pos,
+    /// What it means, in a stored definition.
+    pub identity: Option<Box<Identity>>,
 }
 
 impl Ident {
     /// An identifier without a position.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), pos: Pos::NONE }
+        Self::at(name, Pos::NONE)
+    }
+
+    /// An identifier at a position.
+    pub fn at(name: impl Into<String>, pos: Pos) -> Self {
+        Self { name: name.into(), pos, identity: None }
+    }
+
+    /// An identifier that has an identity and no name.
+    pub fn of(identity: Identity) -> Self {
+        Self { identity: Some(Box::new(identity)), ..Self::default() }
     }
 }
 
@@ -93,12 +105,35 @@ pub struct QualifiedName {
     pub name: String,
     /// Position of the first part.
     pub pos: Pos,
+    /// What it means, in a stored definition.
+    pub identity: Option<Box<Identity>>,
 }
 
 impl QualifiedName {
     /// A name without a position.
     pub fn new(schema: Option<&str>, name: impl Into<String>) -> Self {
-        Self { qualifiers: schema.into_iter().map(str::to_owned).collect(), name: name.into(), pos: Pos::NONE }
+        Self::at(schema.into_iter().map(str::to_owned).collect(), name.into(), Pos::NONE)
+    }
+
+    /// A name with these qualifiers at a position.
+    pub fn at(qualifiers: Vec<String>, name: String, pos: Pos) -> Self {
+        Self { qualifiers, name, pos, identity: None }
+    }
+
+    /// The OID of the object, if the name has one as its identity.
+    pub fn oid(&self) -> Option<u32> {
+        match self.identity.as_deref() {
+            Some(Identity::Object(oid)) => Some(*oid),
+            _ => None,
+        }
+    }
+
+    /// The extension of the object, if the name has one as its identity.
+    pub fn extension(&self) -> Option<&str> {
+        match self.identity.as_deref() {
+            Some(Identity::Extension(extension)) => Some(extension),
+            _ => None,
+        }
     }
 
     /// `pg_catalog.name`.
@@ -129,7 +164,7 @@ impl QualifiedName {
 
 impl From<Ident> for QualifiedName {
     fn from(ident: Ident) -> Self {
-        Self { qualifiers: Vec::new(), name: ident.name, pos: ident.pos }
+        Self { qualifiers: Vec::new(), name: ident.name, pos: ident.pos, identity: ident.identity }
     }
 }
 

@@ -26,7 +26,7 @@ impl Parser<'_> {
         let is_table = matches!(relation, CopyRelation::Table { .. });
         let endpoint = self.copy_endpoint()?;
         if is_table && (self.eat(Kw::Using) || self.at(Kw::Delimiters)) {
-            let name = Ident { name: "delimiter".to_owned(), pos: self.pos() };
+            let name = Ident::at("delimiter", self.pos());
             self.expect(Kw::Delimiters)?;
             options.push(UtilityOption { name, value: Some(OptionValue::Text(self.string()?)) });
         }
@@ -99,6 +99,6 @@ impl Parser<'_> {
             }
             _ => return Ok(None),
         };
-        Ok(Some(UtilityOption { name: Ident { name: name.to_owned(), pos }, value }))
+        Ok(Some(UtilityOption { name: Ident::at(name, pos), value }))
     }
 }

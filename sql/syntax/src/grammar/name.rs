@@ -131,7 +131,7 @@ impl Parser<'_> {
         }
         let name = if self.at(Tk::NotEq) { "<>" } else { self.text() }.to_owned();
         self.advance();
-        Ok(OperatorName(QualifiedName { qualifiers, name, pos }))
+        Ok(OperatorName(QualifiedName::at(qualifiers, name, pos)))
     }
 
     /// An integer constant that fits `integer`.

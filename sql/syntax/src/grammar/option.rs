@@ -23,7 +23,7 @@ impl Parser<'_> {
 
     /// Takes `ANALYZE` or `ANALYSE` as an option without a value.
     pub(crate) fn analyze_option(&mut self) -> Option<UtilityOption> {
-        let name = Ident { name: "analyze".to_owned(), pos: self.pos() };
+        let name = Ident::at("analyze", self.pos());
         (self.eat(Kw::Analyze) || self.eat(Kw::Analyse)).then_some(UtilityOption { name, value: None })
     }
 

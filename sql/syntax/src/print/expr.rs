@@ -237,6 +237,7 @@ impl Print for Expr {
             Default => out.text("DEFAULT"),
             CurrentOf(cursor) => out.text("CURRENT OF ").node(cursor),
             Xml(call) => out.node(call),
+            Annotated { annotation, operand } => out.text("{").node(annotation).text(" ").node(operand).text("}"),
         };
         out.text_if(is_enclosed, ")");
     }
@@ -251,6 +252,7 @@ impl Print for Literal {
             Self::Numeric(text) => out.text(text),
             Self::String(value) => out.string(value),
             Self::Bits(bits) => out.text(&bits[..1].to_ascii_uppercase()).string(&bits[1..]),
+            Self::Value(value) => out.node(value),
         };
     }
 }

@@ -1,5 +1,6 @@
 //! Syntax tree → SQL text that parses to an equal tree. Keywords are in upper case, and names are quoted where needed.
 
+mod bound;
 mod call;
 mod copy;
 mod ddl;

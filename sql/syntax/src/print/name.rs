@@ -24,12 +24,20 @@ display_as_sql!(TypeName, Literal, Expr, Query, Dml);
 
 impl Print for Ident {
     fn print(&self, out: &mut Printer) {
-        out.name(&self.name);
+        match &self.identity {
+            Some(identity) => out.node(identity),
+            None => out.name(&self.name),
+        };
     }
 }
 
 impl Print for QualifiedName {
     fn print(&self, out: &mut Printer) {
+        out.optional("", &self.identity);
+        // The name of an object with an OID may be out of date.
+        if self.oid().is_some() {
+            return;
+        }
         for qualifier in &self.qualifiers {
             out.name(qualifier).text(".");
         }
@@ -46,7 +54,7 @@ impl Print for RelationRef {
 impl Print for FunctionName {
     fn print(&self, out: &mut Printer) {
         let name = &self.0.name;
-        match Kw::of(name).filter(|_| self.0.qualifiers.is_empty()) {
+        match Kw::of(name).filter(|_| self.0.qualifiers.is_empty() && self.0.identity.is_none()) {
             None => out.node(&self.0),
             // Before a parenthesis these unreserved keywords begin other things.
             Some(Kw::Operator | Kw::Cube | Kw::Rollup | Kw::JsonTable) => out.quoted(name, '"'),
@@ -59,6 +67,7 @@ impl Print for FunctionName {
 
 impl Print for OperatorName {
     fn print(&self, out: &mut Printer) {
+        out.optional("", &self.0.identity);
         let is_qualified = !self.0.qualifiers.is_empty();
         out.text_if(is_qualified, "OPERATOR(");
         for qualifier in &self.0.qualifiers {

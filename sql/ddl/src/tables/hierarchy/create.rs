@@ -20,7 +20,7 @@ pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column
     let generated = column.generated.as_ref().map(|generated| generated.expression(Some(parent))).transpose()?;
     let not_null_name = parent.column(&column.name).and_then(|at| crate::constraints::not_null::name_of(parent, at));
     Ok(Column {
-        generated: generated.as_ref().map(Definition::pending),
+        generated: generated.as_ref().map(Definition::pending).transpose()?,
         identity: None,
         missing: Datum::Null,
         tuning: ColumnTuning { options: Vec::new(), not_null_name, ..column.tuning.clone() },

@@ -12,7 +12,7 @@ use alluvium_types::{BaseType, Category, DataType};
 
 use super::builtin_form::BuiltinForm;
 use super::resolve;
-use super::routine_call::{Meaning, PROCEDURE_MARK};
+use super::routine_call::Meaning;
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Scope};
 use crate::binder::queries::order;
@@ -49,15 +49,9 @@ impl Binder<'_> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
         let name = &function.name.0.name;
-        if name == PROCEDURE_MARK
-            && let [ast::Argument { value: Expr { kind: ast::ExprKind::Call(call), pos }, .. }] =
-                function.args.as_slice()
-        {
-            return self.procedure_call(call, scope).map_err(|error| self.place(error, *pos));
-        }
         let (mut overloads, mut bound) =
             (Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts()), None);
-        if extension_of_function(name).is_some() && !self.overloads(function.name.0.schema(), name).has_builtins() {
+        if extension_of_function(name).is_some() && !self.overloads(&function.name.0).has_builtins() {
             overloads = Overloads::new(name).naming(&self.context.eval);
         }
         let mut variadic = None;
@@ -73,7 +67,7 @@ impl Binder<'_> {
                 Meaning::Routine(call) => return self.routine_value(call, scope).map_err(|error| place(self, error)),
                 Meaning::Builtin(args) => bound = args,
                 Meaning::Aggregate(args) => {
-                    overloads = self.overloads(function.name.0.schema(), name);
+                    overloads = self.overloads(&function.name.0);
                     bound = Some(args).filter(|args| !args.is_empty());
                     variadic = visible.functions.iter().any(|found| is_variadic_aggregate(found)).then_some(function);
                 }
@@ -149,7 +143,7 @@ impl Binder<'_> {
     /// The arguments of a call in the order of the signature, once its name and its clauses are found valid.
     pub(crate) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
-        let overloads = self.overloads(name.schema(), &name.name);
+        let overloads = self.overloads(name);
         if name.schema().is_some() && !overloads.has_builtins() && !overloads.has_routines() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,

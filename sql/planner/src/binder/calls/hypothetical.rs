@@ -7,6 +7,7 @@ use alluvium_types::DataType;
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::Overloads;
 
+use super::overloads::Operator;
 use crate::binder::Binder;
 use crate::binder::expressions::{constant, expr};
 use crate::binder::names::{Clause, Scope};
@@ -63,17 +64,20 @@ impl Binder<'_> {
         let earlier = constant::and(filter.iter().cloned().chain([is_before]).collect());
         let before = self.add_aggregate(count(rank == Rank::Dense, Some(earlier)), name, scope)?;
         if matches!(rank, Rank::Plain | Rank::Dense) {
-            return self.operator("+", before, expr::integer(1));
+            return self.operator(Operator::builtin("+"), before, expr::integer(1));
         }
         let all = self.add_aggregate(count(false, filter), name, scope)?;
         let (dividend, divisor) = if rank == Rank::Cumulative {
-            (self.operator("+", before, expr::integer(1))?, self.operator("+", all, expr::integer(1))?)
+            (
+                self.operator(Operator::builtin("+"), before, expr::integer(1))?,
+                self.operator(Operator::builtin("+"), all, expr::integer(1))?,
+            )
         } else {
             let one = self.coerce(expr::integer(1), DataType::INT8, Context::Implicit)?;
             (before, Scalar::Extremum { args: vec![all, one], greatest: true, data_type: DataType::INT8 })
         };
         let dividend = self.coerce(dividend, DataType::FLOAT8, Context::Implicit)?;
-        self.operator("/", dividend, divisor)
+        self.operator(Operator::builtin("/"), dividend, divisor)
     }
 
     /// The condition that a row sorts before the arguments, or `with_peers` not behind them; and the keys of the order.
@@ -92,7 +96,8 @@ impl Binder<'_> {
             let order = self.order_key(key.clone(), item)?;
             let is_null = |value: &Scalar, negated| Scalar::IsNull { expr: Box::new(value.clone()), negated };
             let by_null = constant::and(vec![is_null(&key, !order.nulls_first), is_null(&given, order.nulls_first)]);
-            let by_value = self.operator(if order.descending { ">" } else { "<" }, key.clone(), given.clone())?;
+            let by_value =
+                self.operator(Operator::builtin(if order.descending { ">" } else { "<" }), key.clone(), given.clone())?;
             let is_peer = self.distinct_from(key.clone(), given, true)?;
             before = constant::or(vec![by_null, by_value, constant::and(vec![is_peer, before])]);
             keys.push(key);

@@ -1,8 +1,8 @@
 //! Lookup of the functions and operators that a statement names. The catalog gives the candidates along the search path.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::stored::identity;
-use alluvium_syntax::ast::{OperatorName, Pos};
+use alluvium_catalog::Oid;
+use alluvium_syntax::ast::{OperatorName, Pos, QualifiedName};
 use alluvium_types::DataType;
 use alluvium_types::functions::Overloads;
 
@@ -15,6 +15,8 @@ use crate::logical::scalar::Scalar;
 pub(crate) struct Operator<'a> {
     pub schema: Option<&'a str>,
     pub symbol: &'a str,
+    /// The user-defined operator that a stored definition means by it.
+    pub oid: Option<Oid>,
     /// The position of the name; none where other syntax implies the operator.
     pub pos: Pos,
 }
@@ -22,34 +24,34 @@ pub(crate) struct Operator<'a> {
 impl<'a> Operator<'a> {
     /// An operator that the binder makes up, and that the search path must not redirect.
     pub fn builtin(symbol: &'a str) -> Self {
-        Self { schema: Some("pg_catalog"), symbol, pos: Pos::NONE }
+        Self { schema: Some("pg_catalog"), symbol, oid: None, pos: Pos::NONE }
     }
 }
 
 impl<'a> From<&'a str> for Operator<'a> {
     fn from(symbol: &'a str) -> Self {
-        Self { schema: None, symbol, pos: Pos::NONE }
+        Self { schema: None, symbol, oid: None, pos: Pos::NONE }
     }
 }
 
 impl<'a> From<&'a OperatorName> for Operator<'a> {
     fn from(name: &'a OperatorName) -> Self {
-        Self { schema: name.0.schema(), symbol: &name.0.name, pos: name.0.pos }
+        Self { schema: name.0.schema(), symbol: &name.0.name, oid: name.0.oid(), pos: name.0.pos }
     }
 }
 
 impl<'c> Binder<'c> {
     /// The candidates for a call of a function.
-    pub(crate) fn overloads<'n>(&self, schema: Option<&str>, name: &'n str) -> Overloads<'n>
+    pub(crate) fn overloads<'n>(&self, name: &'n QualifiedName) -> Overloads<'n>
     where
         'c: 'n,
     {
-        if self.in_stored && schema == Some("pg_catalog") {
-            return Overloads::builtin(name).naming(&self.context.eval);
+        if self.in_stored && name.schema() == Some("pg_catalog") {
+            return Overloads::builtin(&name.name).naming(&self.context.eval);
         }
         self.context
             .catalog
-            .overloads(schema, name, self.context.search_path)
+            .overloads(name, self.context.search_path)
             .naming(&self.context.eval)
             .casting(self.implicit_casts())
     }
@@ -70,13 +72,14 @@ impl<'c> Binder<'c> {
         left: Option<DataType>,
         right: DataType,
     ) -> Result<Resolved> {
-        let Operator { schema, symbol, pos } = operator.into();
-        let mut resolved = self.operators(schema, symbol).operator(left, right)?;
+        let operator = operator.into();
+        let Operator { schema, symbol, pos, .. } = operator;
+        let mut resolved = self.operators(operator).operator(left, right)?;
         if let Some(exact) = self.better_builtin(&resolved, (schema, symbol), left, right) {
             resolved = exact;
         }
         self.note_call(&resolved.function);
-        self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
+        self.record_operator(pos, resolved.function.as_routine().and_then(|routine| routine.operator));
         if let Some(extension) = resolved.function.extension() {
             if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {
                 return Overloads::new(symbol).naming(&self.context.eval).operator(left, right);
@@ -92,7 +95,7 @@ impl<'c> Binder<'c> {
             }
             return Ok(resolved);
         }
-        self.typed_operator(resolved, schema, &left.into_iter().chain([right]).collect::<Vec<_>>())
+        self.typed_operator(resolved, &left.into_iter().chain([right]).collect::<Vec<_>>())
     }
 
     /// The built-in operator of the operands' types, if the chosen one wants a domain that an operand is not of. Selection takes a domain
@@ -117,23 +120,30 @@ impl<'c> Binder<'c> {
         (is_exact && schema.is_none_or(|schema| catalog.schema_oid(schema) == Some(home))).then_some(found)
     }
 
-    /// The candidates for an operator. In a view or a constraint, one without an identity is built in.
-    pub(crate) fn operators<'n>(&self, schema: Option<&str>, symbol: &'n str) -> Overloads<'n>
+    /// The candidates for an operator. In a view or a constraint, one without an identity is built in, unless the annotation of its
+    /// expression lists it.
+    pub(crate) fn operators<'n>(&self, Operator { schema, symbol, oid, .. }: Operator<'n>) -> Overloads<'n>
     where
         'c: 'n,
     {
         let context = self.context;
-        let overloads = match schema.and_then(identity::routine_of) {
-            Some(_) => self.routine_catalog(schema).operator_overloads(schema, symbol, &[]),
-            None if self.in_stored => Overloads::builtin(symbol),
-            None => context.catalog.operator_overloads(schema, symbol, context.search_path),
+        let overloads = match oid {
+            Some(oid) => self.stored_catalog().operators_of(&[oid], symbol),
+            None if !self.in_stored => context.catalog.operator_overloads(schema, symbol, context.search_path),
+            None if self.implied_operators.is_empty() || schema == Some("pg_catalog") => Overloads::builtin(symbol),
+            None => {
+                // They come first, because they were chosen over any built-in operator with the same operands.
+                let mut overloads = self.stored_catalog().operators_of(&self.implied_operators, symbol);
+                overloads.push_builtins();
+                overloads
+            }
         };
         overloads.naming(&context.eval).casting(self.implicit_casts())
     }
 
     /// Whether `left symbol item` is a built-in operator for every item, so that the values may be compared without a call.
     pub(crate) fn compares_by_builtins(&self, symbol: &str, left: &Scalar, items: &[Scalar]) -> bool {
-        let overloads = self.operators(None, symbol);
+        let overloads = self.operators(symbol.into());
         let is_builtin = |item: &Scalar| {
             let resolved = self.resolve_operator(symbol, Some(left.data_type()), item.data_type());
             resolved.is_ok_and(|resolved| resolved.function.is_builtin())

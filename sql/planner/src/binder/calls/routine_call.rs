@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Function, Oid, RoutineKind, VisibleFunctions};
-use alluvium_syntax::ast::{self, Alias, Dml, Expr, ExprKind, Pos, QualifiedName, QueryBody, Select, Target};
+use alluvium_syntax::ast::{self, Alias, Dml, Expr, ExprKind, Pos, QueryBody, Select, Target};
 use alluvium_types::functions::{
     AggregateRef, AggregateSteps, Builtin, FunctionRef, Polymorphic, Resolved, Routine, RoutineBody, Volatility,
 };
-use alluvium_types::{DataType, Datum, RowType, text};
+use alluvium_types::{DataType, RowType};
 
 use super::routine_choice::resolved_call;
 use crate::binder::Binder;
@@ -17,14 +17,11 @@ use crate::logical::rel::{Rel, SetCall};
 use crate::logical::scalar::Scalar;
 use crate::plan::RowNames;
 
-/// The function that marks the call of a procedure in [`procedure_query`].
-pub(crate) const PROCEDURE_MARK: &str = "#call";
-
 /// The query that evaluates the arguments of a CALL. Its only value is a call with [`RoutineBody::Procedure`].
 pub fn procedure_query(call: &ast::Call) -> Dml {
-    let expr = |call: ast::Call| Expr { pos: call.name.0.pos, kind: ExprKind::Call(Box::new(call)) };
-    let marked = ast::Call::new(QualifiedName::new(None, PROCEDURE_MARK), vec![expr(call.clone())]);
-    let select = Select { targets: vec![Target { expr: expr(marked), alias: None }], ..Select::default() };
+    let pos = call.name.0.pos;
+    let annotated = Expr::new(ExprKind::Call(Box::new(call.clone())), pos).annotated(ast::Annotation::ProcedureCall);
+    let select = Select { targets: vec![Target { expr: Expr { pos, ..annotated }, alias: None }], ..Select::default() };
     Dml::Query(Box::new(ast::Query::new(QueryBody::Select(Box::new(select)), Pos::NONE)))
 }
 
@@ -202,15 +199,14 @@ impl<'c> Binder<'c> {
         Ok(Scalar::Call { function, args, data_type: DataType::RECORD })
     }
 
-    /// Gives a user-defined operator the types of one use. `schema` is that of its written name.
+    /// Gives a user-defined operator the types of one use.
     pub(crate) fn typed_operator(
         &self,
         resolved: Resolved<FunctionRef>,
-        schema: Option<&str>,
         given: &[DataType],
     ) -> Result<Resolved<FunctionRef>> {
         let Some(declared) = resolved.function.as_routine() else { return Ok(resolved) };
-        let catalog = self.routine_catalog(schema);
+        let catalog = self.stored_catalog();
         let types = polymorphic(&declared.args, given, catalog)?;
         let args: Vec<DataType> = declared.args.iter().map(|arg| types.resolve(*arg)).collect::<Result<_>>()?;
         let routine = match catalog.function(declared.oid) {
@@ -242,7 +238,7 @@ impl<'c> Binder<'c> {
             .as_ref()
             .ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?
             .steps;
-        self.record_routine(pos, Some(function.oid))?;
+        self.record_routine(pos, function.oid);
         self.accesses.add(alluvium_catalog::Access::Aggregate(function.oid));
         let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;
@@ -253,13 +249,9 @@ impl<'c> Binder<'c> {
             transition: scalar_function(catalog, mode.transition, &types)?,
             finish: mode.finish.map(|finish| scalar_function(catalog, finish, &types)).transpose()?,
             final_extra: mode.final_extra,
-            initial: mode.initial.as_ref().map_or(Ok(Datum::Null), |initial| text::parse(initial, types[0], eval))?,
+            initial: mode.initial.clone(),
             types,
         };
-        // No cast checks the initial state, and it can become the result.
-        if self.recorder.is_none() && !steps.initial.is_null() {
-            eval.check_domain(&steps.initial, steps.types[0])?;
-        }
         let parts = || std::iter::once(&steps.transition).chain(&steps.finish);
         parts().for_each(|part| eval.session.functions_were_read(part.name()));
         let volatility = parts().map(FunctionRef::volatility).max().unwrap_or(Volatility::Volatile);

@@ -104,18 +104,16 @@ impl<'c> Binder<'c> {
         is_empty.then(|| Catalog::of_types(&context.eval)).flatten().unwrap_or(&context.catalog)
     }
 
-    /// The catalog in which a name with this schema is looked up.
-    pub(crate) fn routine_catalog(&self, schema: Option<&str>) -> &'c Catalog {
-        if schema.is_some_and(|schema| schema.starts_with('#')) { self.stored_catalog() } else { &self.context.catalog }
-    }
-
     /// The user-defined routines that a name can mean. `None`: it means built-in functions only.
     pub(crate) fn user_functions(&self, name: &ast::QualifiedName) -> Option<VisibleFunctions<'c>> {
-        let (schema, catalog) = (name.schema(), self.routine_catalog(name.schema()));
-        if schema == Some("pg_catalog") || schema.is_none() && !catalog.has_routine_named(&name.name) {
-            return None;
-        }
-        let visible = catalog.visible_functions(schema, &name.name, self.context.search_path);
+        let catalog: &'c Catalog = &self.context.catalog;
+        let catalog = match (name.oid(), name.schema()) {
+            (Some(_), _) => self.stored_catalog(),
+            (None, Some("pg_catalog")) => return None,
+            (None, None) if !catalog.has_routine_named(&name.name) => return None,
+            (None, _) => catalog,
+        };
+        let visible = catalog.functions_of_call(name, self.context.search_path);
         self.context
             .eval
             .session
@@ -200,7 +198,7 @@ impl<'c> Binder<'c> {
 
     /// Requires the schema that qualifies a name, and the right to use it.
     pub(crate) fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
-        let Some(schema) = name.schema().filter(|schema| *schema != "pg_temp" && !schema.starts_with('#')) else {
+        let Some(schema) = name.schema().filter(|schema| *schema != "pg_temp") else {
             return Ok(());
         };
         let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));
@@ -218,7 +216,7 @@ impl<'c> Binder<'c> {
         args: Vec<Scalar>,
     ) -> Result<(Routine, Vec<Scalar>)> {
         let function = chosen.function;
-        self.record_routine(call.name.0.pos, Some(function.oid))?;
+        self.record_routine(call.name.0.pos, function.oid);
         let (mut slots, mut declared, mut args) = (chosen.slots.clone(), chosen.declared_types(), args);
         for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !chosen.slots.contains(at)) {
             let Some(default) = &parameter.default else { continue };
@@ -237,7 +235,7 @@ impl<'c> Binder<'c> {
             Polymorphic::bind(&declared, &given, self.context.eval.types_for_ranges(&given)).ok_or_else(|| {
                 SqlError::new(SqlState::DATATYPE_MISMATCH, "arguments declared \"anyelement\" are not all alike")
             })?;
-        let routine = resolved_call(function, &types, self.routine_catalog(call.name.0.schema()))?;
+        let routine = resolved_call(function, &types, self.stored_catalog())?;
         self.depends_on_type(routine.result);
         let mut values: Vec<Vec<Scalar>> = vec![Vec::new(); function.parameters.len()];
         for ((arg, slot), declared) in args.into_iter().zip(slots).zip(declared) {

@@ -113,6 +113,11 @@ impl Binder<'_> {
         body.is_some_and(|body| is_immutable(&body) && (!function.strict || is_strict(&body)))
     }
 
+    /// Whether the body of a function is being bound.
+    pub(crate) fn is_inlining(&self) -> bool {
+        !self.inlining.functions.is_empty()
+    }
+
     /// The only query of a function that may be inlined.
     fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
         let catalog = &self.context.catalog;

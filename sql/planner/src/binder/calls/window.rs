@@ -299,7 +299,7 @@ impl Binder<'_> {
                 None => None,
                 Some((key, descending)) => {
                     let operator = if preceding == *descending { "+" } else { "-" };
-                    Some(binder.operator(operator, key.clone(), offset.clone())?)
+                    Some(binder.operator(super::overloads::Operator::builtin(operator), key.clone(), offset.clone())?)
                 }
             };
             Ok(FrameBound::Offset { offset, preceding, edge })

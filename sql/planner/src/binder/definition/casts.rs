@@ -1,7 +1,7 @@
 //! The implicit casts of a definition, which PostgreSQL shows on the operands of operators, calls and conditional expressions.
 //!
-//! They are stored as markers and serve only the display: loading leaves them to the binder again. So a cast that is not
-//! found here is not shown, and the text still means the same.
+//! They are stored as annotations and serve only the display: loading leaves them to the binder again. So a cast that is not
+//! found here is not shown, and the tree still means the same.
 
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm};
@@ -138,7 +138,7 @@ impl Binder<'_> {
         }
         let args = call.args.iter().map(|arg| &arg.value);
         let types = args.clone().map(|arg| self.type_of(arg)).collect::<Option<Vec<_>>>()?;
-        let overloads = self.overloads(call.name.0.schema(), &call.name.0.name);
+        let overloads = self.overloads(&call.name.0);
         let types = match overloads.choose(&types).ok()? {
             Some(routine) => {
                 let called = *self.recorder.as_ref()?.routines.borrow().get(&number(call.name.0.pos)?)?;

@@ -6,20 +6,41 @@ use alluvium_catalog::stored::{Dependency, identity};
 use alluvium_syntax::ast::{ConflictTarget, Dml, Expr, ExprKind, Ident, MergeAction, Pos, Select};
 use alluvium_syntax::{VisitorMut, Walk};
 
-use super::recorder::Recorder;
+use super::recorder::{Entry, EntryId, Recorder};
 use super::rewrite::Rewrite;
 use super::{Numbering, number};
+use crate::binder::Binder;
+use crate::binder::names::Item;
 
 impl Numbering {
-    /// Numbers the target of a data change, and the row `excluded`.
+    /// Numbers the target of a data change, the row `excluded`, and the rows of RETURNING: see [`returned_row_number`].
     pub(super) fn number_targets(&mut self, statement: &mut Dml) -> Result<()> {
         if let Dml::Insert(insert) = statement {
             insert.on_conflict.iter_mut().for_each(|clause| clause.pos = self.next());
         }
         if let Some((target, ..)) = statement.written_mut() {
             target.relation.name.pos = self.next();
+            self.last += 2;
         }
         Ok(())
+    }
+}
+
+/// The number of the old or the new row of RETURNING. The two follow that of the statement's target.
+fn returned_row_number(target: usize, is_old: bool) -> usize {
+    target + 1 + usize::from(!is_old)
+}
+
+impl Binder<'_> {
+    /// Notes the entry that RETURNING has for the old or the new row of `target`.
+    pub(in crate::binder) fn record_returned_row(&mut self, target: &Item, is_old: bool, row: &mut Item) -> Result<()> {
+        let Some(recorder) = &mut self.recorder else { return Ok(()) };
+        let Some(EntryId { number, relation: Some(oid) }) = target.entry else {
+            return Err(SqlError::internal("the target of a data change was not recorded"));
+        };
+        let number = returned_row_number(number, is_old);
+        recorder.entries.insert(number, Entry::called(Ident::new(&row.alias)));
+        self.record_target(Pos::new(number as u32), oid, row)
     }
 }
 
@@ -37,15 +58,20 @@ impl Rewrite<'_> {
             }
         }
         let Some((target, columns, returning)) = statement.written_mut() else { return Ok(Vec::new()) };
-        let entry = number(target.relation.name.pos).and_then(|number| self.recorder.entries.get(&number));
+        let own = number(target.relation.name.pos);
+        let entry = own.and_then(|number| self.recorder.entries.get(&number));
         let found = entry.and_then(|entry| {
-            let oid = identity::relation_of(entry.source.as_ref()?)?;
+            let oid = entry.source.as_ref()?.oid()?;
             Some((entry, oid, self.context.catalog.attributes(oid)?))
         });
         let (entry, oid, attributes) =
             found.ok_or_else(|| SqlError::internal("the target of a data change was not bound"))?;
-        target.relation.name = identity::relation(oid);
-        target.alias = Some(Ident::new(&entry.alias));
+        target.relation.name = identity::object(oid);
+        target.alias = Some(entry.alias.clone());
+        // The names are stored also where they are the usual ones, so that no relation takes them by a rename.
+        let row_name = |is_old| self.recorder.entries.get(&returned_row_number(own?, is_old)).map(|row| &row.alias);
+        returning.old = row_name(true).cloned().map(Box::new);
+        returning.new = row_name(false).cloned().map(Box::new);
         let mut written: Vec<usize> = attributes.iter().map(|(at, ..)| *at).filter(|_| is_positional).collect();
         for column in columns {
             let found = attributes.iter().find(|(_, name, _)| *name == column.column.name);

@@ -1,20 +1,56 @@
-//! Explicit forms of the comparisons that IN, BETWEEN, CASE, NULLIF and IS DISTINCT FROM imply.
+//! User-defined operators that syntax applies without naming them: USING, IN, BETWEEN, LIKE, CASE, NULLIF, IS DISTINCT FROM, and the
+//! comparison of rows.
 //!
-//! These have no place for the identity of a user-defined operator, so a definition stores an equivalent with the operator written out.
+//! Where it can, a definition stores an equivalent in which the operator is written out, because the text of that form also means the same
+//! under another search path, as in a dump. Otherwise the expression stays as it is, with an annotation that lists its operators.
 
-use alluvium_base::error::Result;
+use std::cell::RefCell;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Oid;
+use alluvium_catalog::stored::identity;
 use alluvium_syntax::ast::{
     Expr, ExprKind, Ident, Literal, OperatorName, Pos, QualifiedName, Select, SpecialForm, Test,
 };
 use alluvium_syntax::{Print, Visitor, VisitorMut, Walk};
+use alluvium_types::functions::extensions::extension_of_type;
+use hashbrown::HashMap;
 
 use super::number;
+use super::recorder::{Recorder, unstorable};
 use crate::binder::Binder;
 use crate::binder::names::Scope;
 use crate::binder::queries::output_names::output_name;
+use crate::logical::scalar::Scalar;
 
 /// The most bytes of SQL text in all copies of an expression's operands. Nested forms would otherwise double it at each level.
 const MAX_COPIED_BYTES: usize = 256 << 10;
+
+/// The part of a recorder for implied operators.
+#[derive(Default)]
+pub(super) struct ImpliedOperators {
+    /// Those that the node which is being bound has applied so far.
+    noted: RefCell<Vec<Oid>>,
+    /// Those of each node that keeps its form, by the node's number.
+    pub annotated: HashMap<usize, Vec<Oid>>,
+    /// The node at which binding has stopped. It is repeated with that node's explicit form.
+    pub to_write_out: Option<WriteOut>,
+}
+
+impl ImpliedOperators {
+    /// 0A000 if an operator was applied outside any expression, where no annotation can keep it.
+    pub fn require_all_placed(&self) -> Result<()> {
+        if self.noted.borrow().is_empty() { Ok(()) } else { Err(unstorable("a user-defined operator in this clause")) }
+    }
+}
+
+/// An expression that is to get its explicit form.
+#[derive(Clone, Copy)]
+pub(super) struct WriteOut {
+    number: usize,
+    /// Whether an operand is a row, of which IS NULL would test the fields.
+    has_row: bool,
+}
 
 /// The operands that the explicit form repeats, and the most copies of each. `None` if there is no such form.
 fn repeated(expr: &Expr) -> Option<(Vec<&Expr>, usize)> {
@@ -24,40 +60,134 @@ fn repeated(expr: &Expr) -> Option<(Vec<&Expr>, usize)> {
         ExprKind::Between { operand, symmetric: false, .. } => (vec![operand], 2),
         ExprKind::Between { operand, low, high, .. } => (vec![operand, low, high], 4),
         ExprKind::Case { operand: Some(operand), branches, .. } => (vec![operand], branches.len()),
+        ExprKind::Distinct { left, right, .. } if paired_fields(left, right).is_some() => (Vec::new(), 0),
         ExprKind::Distinct { left, right, .. } => (vec![left, right], 3),
         ExprKind::Special { form: SpecialForm::NullIf, args } => (args.iter().collect(), 3),
         _ => return None,
     })
 }
 
-impl Binder<'_> {
-    /// Notes the innermost expression whose binding has failed at an implied operator, if its explicit form means the same.
-    #[cold]
-    pub(in crate::binder) fn record_failure(&mut self, expr: &Expr, scope: &Scope<'_>) {
-        if !self.recorder.as_ref().is_some_and(|recorder| recorder.has_implied_operator.take()) {
-            return;
-        }
-        let Some((operands, copies)) = repeated(expr) else { return };
-        let bytes: usize = operands.iter().map(|operand| operand.to_sql().len()).sum();
-        // IS NULL of a row tests its fields.
-        let is_repeatable = bytes.saturating_mul(copies) <= MAX_COPIED_BYTES
-            && operands.into_iter().all(|operand| {
-                self.expr(operand, scope).is_ok_and(|value| !value.is_volatile() && !value.data_type().is_record())
-            });
-        if let Some(recorder) = self.recorder.as_mut().filter(|_| is_repeatable) {
-            recorder.to_write_out = number(expr.pos);
-        }
+/// The fields of two row constructors, side by side.
+fn paired_fields<'e>(left: &'e Expr, right: &'e Expr) -> Option<impl Iterator<Item = (&'e Expr, &'e Expr)>> {
+    match (&left.kind, &right.kind) {
+        (ExprKind::Row { fields: left, .. }, ExprKind::Row { fields: right, .. }) => Some(left.iter().zip(right)),
+        _ => None,
     }
 }
 
-/// Gives the expression that has this number in `numbered` its explicit form in `written`, which has the same shape.
-pub(super) fn write_out(number: usize, numbered: &dyn Walk, written: &mut dyn Walk) -> Result<bool> {
-    let mut search = Search { number, passed: 0, found: None };
+impl Recorder {
+    /// Whether an expression compares row constructors whose fields are not at their written positions, because one has a `*`.
+    fn compares_expanded_rows(&self, expr: &Expr) -> bool {
+        let ExprKind::Distinct { left, right, .. } = &expr.kind else { return false };
+        let is_star = |field: &Expr| number(field.pos).is_some_and(|own| self.stars.contains_key(&own));
+        let has_star = |row: &Expr| matches!(&row.kind, ExprKind::Row { fields, .. } if fields.iter().any(is_star));
+        paired_fields(left, right).is_some() && (has_star(left) || has_star(right))
+    }
+}
+
+impl Binder<'_> {
+    /// Notes the operator that the name at `pos` means, or that syntax implies: a user-defined one by its OID, or else a built-in one.
+    pub(in crate::binder) fn record_operator(&self, pos: Pos, oid: Option<Oid>) {
+        let Some(recorder) = &self.recorder else { return };
+        let mut noted = recorder.operators.noted.borrow_mut();
+        let Some(number) = number(pos) else { return noted.extend(oid) };
+        let mut routines = recorder.routines.borrow_mut();
+        let known = routines.entry(number).or_insert(oid);
+        // Between rows, one name stands for an operator of each pair of fields. It can have an identity only if they are the same.
+        if *known != oid {
+            noted.extend(known.take().into_iter().chain(oid));
+        }
+    }
+
+    /// Exchanges the operators that have been noted for the current node.
+    pub(in crate::binder) fn replace_noted_operators(&self, others: Vec<Oid>) -> Vec<Oid> {
+        self.recorder.as_ref().map_or_else(Vec::new, |recorder| recorder.operators.noted.replace(others))
+    }
+
+    /// Notes an expression that has been bound. `node` is `expr` without the annotation of its operators. Fails if the definition
+    /// must be bound again in another form.
+    pub(in crate::binder) fn record_expression(
+        &mut self,
+        expr: &Expr,
+        node: &Expr,
+        scalar: &Scalar,
+        scope: &Scope<'_>,
+    ) -> Result<()> {
+        let Some(own) = number(node.pos).filter(|_| self.recorder.is_some()) else { return Ok(()) };
+        let mut oids = self.replace_noted_operators(Vec::new());
+        self.record_type(node, scalar);
+        if !std::ptr::eq(expr, node) {
+            self.record_type(expr, scalar);
+        }
+        // The operands of a node are bound again to decide on its form. Their own forms are not decided again.
+        let is_decided = |recorder: &Recorder| recorder.operators.annotated.contains_key(&own);
+        if oids.is_empty() || self.recorder.as_deref().is_some_and(is_decided) {
+            return Ok(());
+        }
+        let explicit = self.explicit_form_of(node, own, scope)?;
+        let operators = &mut self.recorder.as_mut().expect("it was found above").operators;
+        if let Some(explicit) = explicit {
+            operators.to_write_out.get_or_insert(explicit);
+            return Err(SqlError::internal("an implied operator has not been written out"));
+        }
+        oids.sort_unstable();
+        oids.dedup();
+        operators.annotated.insert(own, oids);
+        Ok(())
+    }
+
+    /// Decides whether the explicit form of an expression means the same, and is small enough.
+    fn explicit_form_of(&mut self, expr: &Expr, number: usize, scope: &Scope<'_>) -> Result<Option<WriteOut>> {
+        // In a tree that was loaded, a written operator without an identity is a built-in one.
+        let has_form = !self.in_stored && self.recorder.as_ref().is_some_and(|own| !own.compares_expanded_rows(expr));
+        let Some((operands, copies)) = repeated(expr).filter(|_| has_form) else { return Ok(None) };
+        let bytes: usize = operands.iter().map(|operand| operand.to_sql().len()).sum();
+        if bytes.saturating_mul(copies) > MAX_COPIED_BYTES {
+            return Ok(None);
+        }
+        // These two evaluate their operand for each comparison in any case.
+        let repeats = matches!(expr.kind, ExprKind::InList { .. } | ExprKind::Between { .. });
+        let mut has_row = false;
+        for operand in operands.into_iter().filter(|_| !repeats) {
+            let value = self.expr(operand, scope)?;
+            if value.is_volatile() {
+                return Ok(None);
+            }
+            has_row |= value.data_type().is_record();
+        }
+        Ok(Some(WriteOut { number, has_row }))
+    }
+
+    /// Compares a pair of columns of USING or NATURAL, and notes the comparison with its operator.
+    pub(in crate::binder) fn using_equality(&mut self, name: &str, left: &Scalar, right: &Scalar) -> Result<Scalar> {
+        let noted_outside = self.replace_noted_operators(Vec::new());
+        let equality = self.operator("=", left.clone(), right.clone());
+        let noted = self.replace_noted_operators(noted_outside);
+        let Some(recorder) = &mut self.recorder else { return equality };
+        let data_type = left.data_type();
+        let is_alike = data_type.base == right.data_type().base && !data_type.array;
+        let mut op = QualifiedName::new(None, "=");
+        match (noted.first(), extension_of_type(data_type.base.info().name)) {
+            (Some(oid), _) => identity::set_routine(&mut op, *oid),
+            (None, Some(extension)) if is_alike => identity::set_extension(&mut op, extension),
+            (None, _) => {}
+        }
+        let left = Box::new(recorder.column(left)?);
+        let right = Box::new(recorder.column(right)?);
+        recorder.equalities.push((Ident::new(name), ExprKind::Binary { left, op: OperatorName(op), right }.into()));
+        equality
+    }
+}
+
+/// Gives an expression of `numbered` its explicit form in `written`, which has the same shape.
+pub(super) fn write_out(node: WriteOut, numbered: &dyn Walk, written: &mut dyn Walk) -> Result<()> {
+    let missing = || SqlError::internal("an expression with an implied operator has no explicit form");
+    let mut search = Search { number: node.number, passed: 0, found: None };
     numbered.walk(&mut search)?;
-    let Some(ordinal) = search.found else { return Ok(false) };
-    let mut replacement = Replacement { ordinal, passed: 0, is_done: false };
+    let ordinal = search.found.ok_or_else(missing)?;
+    let mut replacement = Replacement { ordinal, has_row: node.has_row, passed: 0, is_done: false };
     written.walk_mut(&mut replacement)?;
-    Ok(replacement.is_done)
+    if replacement.is_done { Ok(()) } else { Err(missing()) }
 }
 
 struct Search {
@@ -76,6 +206,7 @@ impl Visitor for Search {
 
 struct Replacement {
     ordinal: usize,
+    has_row: bool,
     passed: usize,
     is_done: bool,
 }
@@ -93,7 +224,7 @@ impl VisitorMut for Replacement {
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
         self.passed += 1;
         if self.passed == self.ordinal
-            && let Some(kind) = explicit_form(&expr.kind, expr.pos)
+            && let Some(kind) = explicit_form(&expr.kind, self.has_row, expr.pos)
         {
             (expr.kind, self.is_done) = (kind, true);
         }
@@ -101,11 +232,17 @@ impl VisitorMut for Replacement {
     }
 }
 
-fn explicit_form(kind: &ExprKind, pos: Pos) -> Option<ExprKind> {
+fn explicit_form(kind: &ExprKind, has_row: bool, pos: Pos) -> Option<ExprKind> {
     let node = |kind| Expr::new(kind, pos);
     let boxed = |expr: &Expr| Box::new(expr.clone());
     let compare = |left: &Expr, symbol: &str, right: &Expr| super::prepare::compare(left, symbol, right, pos);
-    let is_null = |value: &Expr, negated| node(ExprKind::Is { operand: boxed(value), test: Test::Null, negated });
+    let distinct = |left: &Expr, right: &Expr, negated| {
+        node(ExprKind::Distinct { left: boxed(left), right: boxed(right), negated })
+    };
+    let is_null = |value: &Expr, negated: bool| match has_row {
+        true => distinct(value, &node(ExprKind::Literal(Literal::Null)), !negated),
+        false => node(ExprKind::Is { operand: boxed(value), test: Test::Null, negated }),
+    };
     let connected = |terms, is_and| super::prepare::connected(terms, is_and, pos);
     let negated_if = |negates, kind| if negates { ExprKind::Not(Box::new(node(kind))) } else { kind };
     Some(match kind {
@@ -128,6 +265,9 @@ fn explicit_form(kind: &ExprKind, pos: Pos) -> Option<ExprKind> {
         ExprKind::Case { operand: Some(operand), branches, otherwise } => {
             let branches = branches.iter().map(|(value, result)| (compare(operand, "=", value), result.clone()));
             ExprKind::Case { operand: None, branches: branches.collect(), otherwise: otherwise.clone() }
+        }
+        ExprKind::Distinct { left, right, negated } if let Some(pairs) = paired_fields(left, right) => {
+            connected(pairs.map(|(left, right)| distinct(left, right, *negated)).collect(), *negated).kind
         }
         ExprKind::Distinct { left, right, negated } => {
             let unequal = node(ExprKind::Literal(Literal::Boolean(false)));

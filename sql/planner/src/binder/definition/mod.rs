@@ -15,10 +15,10 @@ mod row_values;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::{Definition, condition_query};
+use alluvium_catalog::stored::{Definition, Tree, condition_query};
 use alluvium_catalog::{Function, Oid, Table};
 use alluvium_syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
-use alluvium_syntax::{Print, VisitorMut, Walk};
+use alluvium_syntax::{VisitorMut, Walk};
 use alluvium_types::DataType;
 pub(super) use recorder::{EntryId, Recorder};
 
@@ -38,7 +38,8 @@ pub struct Definer {
 impl Definer {
     /// Binds the query of a view.
     pub fn query(self, query: &ast::Query, context: &PlanContext<'_>) -> Result<Definition> {
-        self.define(query.clone(), context, |binder, query| binder.query(query, None, true).map(drop))
+        let store = |query| Tree::Statement(ast::Dml::Query(Box::new(query)));
+        self.define(query.clone(), store, context, |binder, query| binder.query(query, None, true).map(drop))
     }
 
     /// Binds a statement of a routine's body. The context has the types of its arguments as parameter hints.
@@ -52,7 +53,7 @@ impl Definer {
         let scope = Scope { namespace: &arguments, parent: None, level: &level, clause: Clause::Where };
         let mut statement = statement.clone();
         argument_fields::select_fields(&mut statement, function)?;
-        self.define(statement, context, |binder, statement| {
+        self.define(statement, Tree::Statement, context, |binder, statement| {
             binder.at_top_level = true;
             binder.dml(statement, Some(&scope)).map(drop)
         })
@@ -66,7 +67,7 @@ impl Definer {
         target: Option<DataType>,
         context: &PlanContext<'_>,
     ) -> Result<Definition> {
-        self.define(expr.clone(), context, |binder, expr| {
+        self.define(expr.clone(), Tree::Expression, context, |binder, expr| {
             binder.over_columns(expr, columns, target)?;
             target.into_iter().for_each(|to| binder.record_rows(expr, to));
             binder.require_noted_calls()
@@ -84,9 +85,10 @@ impl Definer {
         self.query(&condition_query(expr, &ast::QualifiedName::new(schema.as_deref(), &table.name), &[]), context)
     }
 
-    fn define<T: Walk + Print + Clone>(
+    fn define<T: Walk + Clone>(
         self,
         mut written: T,
+        store: fn(T) -> Tree,
         context: &PlanContext<'_>,
         bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
@@ -100,12 +102,11 @@ impl Definer {
             binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
             let bound = bind(&mut binder, &tree);
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
+            if let Some(node) = binder.recorder.as_ref().and_then(|recorder| recorder.operators.to_write_out) {
+                implied_operators::write_out(node, &tree, &mut written)?;
+                continue;
+            }
             if let Err(error) = bound {
-                if let Some(number) = binder.recorder.as_ref().and_then(|recorder| recorder.to_write_out)
-                    && implied_operators::write_out(number, &tree, &mut written)?
-                {
-                    continue;
-                }
                 let mut joins = prepare::JoinsToSubqueries { alias: joined_row.as_deref().unwrap_or(""), found: false };
                 written.walk_mut(&mut joins)?;
                 if joins.found {
@@ -120,10 +121,11 @@ impl Definer {
             let recorder = binder
                 .recorder
                 .ok_or_else(|| SqlError::internal("parse analysis is not recording a stored definition"))?;
+            recorder.operators.require_all_placed()?;
             let implied = recorder.implied.iter().cloned().chain(recorder.rows.dependencies()).collect();
             let mut rewrite = rewrite::Rewrite { recorder: &recorder, context, implied };
             tree.walk_mut(&mut rewrite)?;
-            return Definition::bound(&tree, rewrite.implied);
+            return Definition::bound(&store(tree), rewrite.implied, &context.catalog);
         }
     }
 }

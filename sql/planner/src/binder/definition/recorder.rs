@@ -9,11 +9,10 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::stored::{Dependency, UniqueNames, identity, own_entries};
 use alluvium_catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use alluvium_syntax::ast::{
-    self, ColumnRef, Expr, ExprKind, FromItem, Ident, OperatorName, Pos, QualifiedName, Select, SpecialForm, Window,
+    self, ColumnRef, Expr, ExprKind, FromItem, Ident, Identity, Pos, QualifiedName, Select, SpecialForm, Window,
 };
 use alluvium_syntax::{Visitor, Walk};
-use alluvium_types::functions::extensions::extension_of_type;
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{DataType, Datum};
 use hashbrown::{HashMap, HashSet};
 
 use super::{Definer, entry_number, number};
@@ -26,7 +25,7 @@ use crate::logical::scalar::{ColumnId, Scalar};
 /// The mark of an entry of FROM in a definition.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryId {
-    number: usize,
+    pub(super) number: usize,
     /// The table or view whose columns it has.
     pub relation: Option<Oid>,
 }
@@ -34,8 +33,8 @@ pub struct EntryId {
 /// An entry of FROM.
 #[derive(Default)]
 pub(super) struct Entry {
-    /// Its alias in the stored text.
-    pub alias: String,
+    /// Its alias in the stored tree.
+    pub alias: Ident,
     /// The relation that it reads, in stored form.
     pub source: Option<QualifiedName>,
     /// Whether its columns are those of a table or view, which have identities.
@@ -44,6 +43,12 @@ pub(super) struct Entry {
     pub columns: Vec<Ident>,
     /// Whether a column is read whose written name is not unique.
     pub needs_column_list: bool,
+}
+
+impl Entry {
+    pub fn called(alias: Ident) -> Self {
+        Self { alias, ..Self::default() }
+    }
 }
 
 /// The origin of a column id.
@@ -65,8 +70,6 @@ pub(super) enum Star {
 pub struct Recorder {
     pub(super) definer: Definer,
     pub(super) entries: HashMap<usize, Entry>,
-    /// The names in `USING (…) AS name`.
-    using_aliases: Vec<String>,
     origins: HashMap<ColumnId, Origin>,
     /// The names of the own table's columns, by position.
     own_columns: Vec<String>,
@@ -81,7 +84,7 @@ pub struct Recorder {
     /// The equalities of USING and NATURAL.
     pub(super) joins: HashMap<usize, Vec<(Ident, Expr)>>,
     /// Those of the join that is being bound.
-    equalities: Vec<(Ident, Expr)>,
+    pub(super) equalities: Vec<(Ident, Expr)>,
     /// The relation whose columns the function that is being bound returns.
     populated: Option<Oid>,
     /// String constants by the address of their text, which the copies of a scalar share. The text is held so that the address
@@ -95,10 +98,7 @@ pub struct Recorder {
     pub(super) casts: HashMap<usize, DataType>,
     /// The alias of a join whose whole row is read. Binding ends there, and is repeated with a subquery in the join's place.
     pub(super) joined_row: Option<String>,
-    /// Whether binding has just failed at a user-defined operator that has no name in the tree.
-    pub(super) has_implied_operator: std::cell::Cell<bool>,
-    /// The expression that implies it. Binding is repeated with its explicit form.
-    pub(super) to_write_out: Option<usize>,
+    pub(super) operators: super::implied_operators::ImpliedOperators,
     pub(super) implied: Vec<Dependency>,
     pub(super) rows: super::row_values::RowValues,
     /// The user-defined function or operator that each name means; `None` for a built-in one.
@@ -109,7 +109,7 @@ pub struct Recorder {
 
 /// Chooses the stored aliases, outer levels first.
 #[derive(Default)]
-struct Aliases(UniqueNames, HashMap<usize, Entry>, Vec<String>);
+struct Aliases(UniqueNames, HashMap<usize, Entry>);
 
 impl Visitor for Aliases {
     fn dml(&mut self, statement: &ast::Dml) -> Result<()> {
@@ -117,24 +117,18 @@ impl Visitor for Aliases {
             return Ok(());
         };
         let alias = self.0.take(alias.as_ref().map_or(&relation.name.name, |alias| &alias.name));
-        self.1.extend(number(relation.name.pos).map(|number| (number, Entry { alias, ..Entry::default() })));
+        self.1.extend(number(relation.name.pos).map(|number| (number, Entry::called(Ident::new(alias)))));
+        if let Some(returning) = statement.returning() {
+            returning.old.iter().chain(&returning.new).for_each(|row| _ = self.0.take(&row.name));
+        }
         if let ast::Dml::Insert(insert) = statement
             && let Some(number) = insert.on_conflict.as_ref().and_then(|clause| number(clause.pos))
         {
             self.0.take("excluded");
-            self.1.insert(number, Entry { alias: "excluded".to_owned(), ..Entry::default() });
+            self.1.insert(number, Entry::called(Ident::new("excluded")));
         }
         let select = Select { from: sources.to_vec(), ..Select::default() };
         self.name_entries(&ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
-        Ok(())
-    }
-
-    fn from_item(&mut self, item: &FromItem) -> Result<()> {
-        if let FromItem::Join(join) = item
-            && let ast::JoinCondition::Using { alias: Some(alias), .. } = &join.condition
-        {
-            self.2.push(alias.name.clone());
-        }
         Ok(())
     }
 
@@ -156,11 +150,10 @@ impl Aliases {
             let Some(number) = entry_number(item) else { continue };
             let alias = match (item, written_name(item)) {
                 (FromItem::Relation { alias: None, .. }, _) => identity::entry(number),
-                (FromItem::Subquery { alias: None, .. }, _) => self.0.take("unnamed_subquery"),
-                (_, name) if name.starts_with('#') => self.0.take("entry"),
-                (_, name) => self.0.take(&name),
+                (FromItem::Subquery { alias: None, .. }, _) => Ident::new(self.0.take("unnamed_subquery")),
+                (_, name) => Ident::new(self.0.take(&name)),
             };
-            self.1.insert(number, Entry { alias, ..Entry::default() });
+            self.1.insert(number, Entry::called(alias));
         }
     }
 }
@@ -189,14 +182,6 @@ pub(super) fn unstorable(what: &str) -> SqlError {
     SqlError::unsupported(format!("{what} in a stored definition"))
 }
 
-/// A name that is stored as it is.
-fn plain_name(name: &str) -> Result<Ident> {
-    match identity::column_of(name) {
-        Some(_) => Err(unstorable(&format!("the column name \"{name}\""))),
-        None => Ok(Ident::new(name)),
-    }
-}
-
 impl Recorder {
     pub(super) fn new(definer: Definer, tree: &dyn Walk) -> Result<Self> {
         let mut aliases = Aliases::default();
@@ -204,7 +189,6 @@ impl Recorder {
         Ok(Self {
             definer,
             entries: aliases.1,
-            using_aliases: aliases.2,
             origins: HashMap::new(),
             own_columns: Vec::new(),
             columns: HashMap::new(),
@@ -220,8 +204,7 @@ impl Recorder {
             types: HashMap::new(),
             casts: HashMap::new(),
             joined_row: None,
-            has_implied_operator: Default::default(),
-            to_write_out: None,
+            operators: Default::default(),
             implied: Vec::new(),
             rows: Default::default(),
             routines: Default::default(),
@@ -255,25 +238,25 @@ impl Recorder {
         })
     }
 
-    fn column(&mut self, scalar: &Scalar) -> Result<Expr> {
+    pub(super) fn column(&mut self, scalar: &Scalar) -> Result<Expr> {
         self.syntax_of(scalar).ok_or_else(|| unstorable("this column of a join"))
     }
 
     /// The syntax of the whole row of an entry.
-    fn whole_row(&mut self, item: Option<&Item>, row: &Scalar) -> Result<Expr> {
+    fn whole_row(&mut self, item: Option<&Item>) -> Result<Expr> {
         let Some(item) = item.filter(|item| item.entry.is_none()) else {
             return Ok(reference(vec![self.alias_of(item)?], true));
         };
-        if !self.using_aliases.contains(&item.alias) {
+        if !item.is_using_alias {
             self.joined_row = Some(item.alias.clone());
             return Err(unstorable("a whole-row reference to this join"));
         }
-        let Scalar::Record { fields, names: Some(names) } = row else {
-            return Err(unstorable("a whole-row reference to the alias of USING below an outer join"));
-        };
+        // A stored join has ON in place of USING, and so no such alias. A subquery makes a row of the same fields.
+        let mut fields = Vec::new();
+        item.for_each_column(&mut |name, scalar| fields.push((Ident::new(name), scalar)));
         let mut targets = Vec::new();
-        for (field, (name, _)) in fields.iter().zip(&names.row_type.columns) {
-            targets.push(ast::Target { expr: self.column(field)?, alias: Some(plain_name(name)?) });
+        for (name, field) in fields {
+            targets.push(ast::Target { expr: self.column(&field)?, alias: Some(name) });
         }
         let query = |select| Box::new(ast::Query::new(ast::QueryBody::Select(Box::new(select)), Pos::NONE));
         let name = Ident::new(&item.alias);
@@ -287,7 +270,7 @@ impl Recorder {
 
     fn alias_of(&self, item: Option<&Item>) -> Result<Ident> {
         let entry = item.and_then(|item| self.entries.get(&item.entry?.number));
-        entry.map(|entry| Ident::new(&entry.alias)).ok_or_else(|| SqlError::internal("an entry of FROM has no alias"))
+        entry.map(|entry| entry.alias.clone()).ok_or_else(|| SqlError::internal("an entry of FROM has no alias"))
     }
 }
 
@@ -297,7 +280,7 @@ impl Binder<'_> {
         let Some(recorder) = &mut self.recorder else { return };
         let is_table = !item.alias.is_empty();
         item.entry = Some(EntryId { number: 0, relation: is_table.then_some(identity::OWN_TABLE) });
-        recorder.entries.insert(0, Entry { alias: identity::entry(0), ..Entry::default() });
+        recorder.entries.insert(0, Entry::called(identity::entry(0)));
         for (id, (name, _)) in columns.iter().enumerate() {
             let stored = if is_table { identity::column(identity::OWN_TABLE, id) } else { Ident::new(name) };
             recorder.origins.insert(id, Origin { entry: 0, reference: Expr::column(stored), is_renamed: false });
@@ -320,11 +303,11 @@ impl Binder<'_> {
             *columns = own.collect();
         }
         let entry = recorder.entries.entry(number).or_default();
-        (entry.source, entry.has_identities) = (Some(identity::relation(oid)), true);
+        (entry.source, entry.has_identities) = (Some(identity::object(oid)), true);
         let mut positions = attributes.into_iter().map(|(at, ..)| at);
         item.for_each_column(&mut |_, scalar| {
             if let (Some(at), Scalar::Column { id, .. }) = (positions.next(), scalar) {
-                let reference = reference(vec![Ident::new(&entry.alias), identity::column(oid, at)], false);
+                let reference = reference(vec![entry.alias.clone(), identity::column(oid, at)], false);
                 recorder.origins.insert(id, Origin { entry: number, reference, is_renamed: false });
             }
         });
@@ -356,7 +339,7 @@ impl Binder<'_> {
             }
             entry.source = Some(match &found {
                 Relation::System(view) => QualifiedName::new(Some(view.schema), view.name),
-                other => identity::relation(other.oid()),
+                other => identity::object(other.oid()),
             });
             object = Some(found.oid());
         }
@@ -387,13 +370,13 @@ impl Binder<'_> {
             let (stored, is_renamed) = match &identities {
                 Some((oid, positions)) => (identity::column(*oid, positions[at]), false),
                 None => {
-                    let stored = plain_name(&unique.take(name))?;
+                    let stored = Ident::new(unique.take(name));
                     entry.columns.push(stored.clone());
                     let is_renamed = stored.name != *name || repeated.contains(name.as_str());
                     (stored, is_renamed)
                 }
             };
-            let reference = reference(vec![Ident::new(&entry.alias), stored], false);
+            let reference = reference(vec![entry.alias.clone(), stored], false);
             recorder.origins.insert(id, Origin { entry: number, reference, is_renamed });
         }
         if !copies.is_empty() {
@@ -425,16 +408,10 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the user-defined function or operator that the name at `pos` means.
-    pub(in crate::binder) fn record_routine(&self, pos: Pos, oid: Option<Oid>) -> Result<()> {
-        let Some(recorder) = &self.recorder else { return Ok(()) };
-        match number(pos).map(|number| *recorder.routines.borrow_mut().entry(number).or_insert(oid)) {
-            Some(known) if known != oid => Err(unstorable("comparing rows by a user-defined operator")),
-            None if oid.is_some() => {
-                recorder.has_implied_operator.set(true);
-                Err(unstorable("a user-defined operator that is implied by USING, or for a row or a volatile operand,"))
-            }
-            _ => Ok(()),
+    /// Notes the user-defined function that the name at `pos` means.
+    pub(in crate::binder) fn record_routine(&self, pos: Pos, oid: Oid) {
+        if let Some(recorder) = &self.recorder {
+            recorder.routines.borrow_mut().extend(number(pos).map(|number| (number, Some(oid))));
         }
     }
 
@@ -450,17 +427,6 @@ impl Binder<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.notations.extend(number(written.pos).map(|number| (number, (written.kind.clone(), bound))));
         }
-    }
-
-    /// Notes a pair of columns that USING or NATURAL compares.
-    pub(in crate::binder) fn record_equality(&mut self, name: &str, left: &Scalar, right: &Scalar) -> Result<()> {
-        let Some(recorder) = &mut self.recorder else { return Ok(()) };
-        let (own, other) = (left.data_type(), right.data_type());
-        let extension = extension_of_type(own.base.info().name).filter(|_| own.base == other.base && !own.array);
-        let op = OperatorName(QualifiedName::new(extension.map(identity::extension).as_deref(), "="));
-        let (left, right) = (Box::new(recorder.column(left)?), Box::new(recorder.column(right)?));
-        recorder.equalities.push((Ident::new(name), ExprKind::Binary { left, op, right }.into()));
-        Ok(())
     }
 
     /// Notes that the condition of a join has been bound.
@@ -484,9 +450,9 @@ impl Binder<'_> {
         let entry = |parts: &[Ident]| crate::binder::expressions::row::starred_item(parts, scope).ok();
         let stored = match (recorder.syntax_of(scalar), written.parts.as_slice()) {
             (Some(stored), _) => stored,
-            (None, parts) if written.star => recorder.whole_row(entry(parts), scalar)?,
+            (None, parts) if written.star => recorder.whole_row(entry(parts))?,
             (None, parts @ [name]) if matches!(scope.unqualified(&name.name)?, Some(Found::Row(_))) => {
-                recorder.whole_row(entry(parts), scalar)?
+                recorder.whole_row(entry(parts))?
             }
             (None, [parts @ .., name]) if matches!(name.name.as_str(), "tableoid" | "ctid" | "xmin") => {
                 let first = || scope.item_with_system_column(&name.name);
@@ -517,9 +483,9 @@ impl Binder<'_> {
     }
 
     /// Notes the fields of `(row).*`, or with `only` the one of `(row).field`.
-    pub(in crate::binder) fn record_fields(&mut self, pos: Pos, row: &Scalar, only: Option<&str>) -> Result<()> {
-        let Some(row_type) = self.recorder.is_some().then(|| self.row_type(row)).flatten() else { return Ok(()) };
-        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
+    pub(in crate::binder) fn record_fields(&mut self, pos: Pos, row: &Scalar, only: Option<&str>) {
+        let Some(row_type) = self.recorder.is_some().then(|| self.row_type(row)).flatten() else { return };
+        let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return };
         let catalog = &self.context.catalog;
         // The position among the row's fields, which omit dropped columns, gives that in the relation.
         let stored = |at: usize, name: &str| {
@@ -528,30 +494,21 @@ impl Binder<'_> {
                 Some(oid) if oid >= FIRST_USER_OID => catalog.attributes(oid).and_then(|all| Some(all.get(at)?.0)),
                 _ => None,
             };
-            row_type.relation.zip(position).map_or_else(|| plain_name(name), |(oid, at)| Ok(identity::column(oid, at)))
+            row_type.relation.zip(position).map_or_else(|| Ident::new(name), |(oid, at)| identity::column(oid, at))
         };
         let mut fields: Vec<(String, Ident)> = Vec::new();
+        let mut seen = HashSet::new();
         for (at, (name, _)) in
             row_type.columns.iter().enumerate().filter(|(_, (name, _))| only.is_none_or(|only| only == name))
         {
-            if only.is_none() && fields.iter().any(|(earlier, _)| earlier == name) {
-                // The names do not tell the fields apart, but the columns that they were made of do.
-                let values = row_type.columns.iter().enumerate().map(|(at, (name, data_type))| {
-                    let value =
-                        recorder.syntax_of(&crate::binder::expressions::row::field_at(row.clone(), at, *data_type));
-                    Ok((name.clone(), value.ok_or_else(|| unstorable("expanding this row with repeated field names"))?))
-                });
-                let columns = values.collect::<Result<_>>()?;
-                recorder.stars.insert(number, Star::Columns(columns));
-                return Ok(());
-            }
-            fields.push((name.clone(), stored(at, name)?));
+            // A name selects the first field that has it.
+            let field = if seen.insert(name) { stored(at, name) } else { Ident::of(Identity::Field(at)) };
+            fields.push((name.clone(), field));
         }
         match only {
             Some(_) => recorder.fields.extend(fields.into_iter().next().map(|(_, stored)| (number, stored))),
             None => _ = recorder.stars.insert(number, Star::Fields(fields)),
         }
-        Ok(())
     }
 
     /// Binds the keys of a WINDOW clause, which are otherwise bound only where a call uses them.
@@ -596,13 +553,8 @@ impl Binder<'_> {
                 catalog.require_usage_of_name(recorder.definer.role, name)?;
                 Datum::Oid(relation.oid())
             }
-            None => alluvium_types::text::parse(text, data_type, &self.context.eval)?,
+            None => self.written_strings.read(text, data_type, &self.context.eval)?,
         };
-        let is_empty = matches!(&value, Datum::Array(array) if array.elements.is_empty());
-        if (data_type.base == BaseType::Record || data_type.base.is_custom_range()) && !is_empty {
-            // Its text has fields by position and the labels of enums by name.
-            recorder.implied.extend(catalog.objects_in([data_type]).into_iter().map(Dependency::Values));
-        }
         recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));
         Ok(Some(value))
     }

@@ -1,16 +1,15 @@
 //! Replacement of the nodes of a bound definition by their stored forms.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::{entries, identity, markers};
+use alluvium_catalog::stored::{annotations, constant, entries, identity};
 use alluvium_syntax::VisitorMut;
 use alluvium_syntax::ast::{
-    Alias, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind, Literal, Query,
-    QueryBody, Select, SpecialForm, Step, Target, TypeName,
+    Alias, Annotation, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind,
+    Literal, OperatorName, QualifiedName, Query, QueryBody, Select, SpecialForm, Step, Target, TypeName,
 };
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::EXTENSIONS;
 use alluvium_types::functions::extensions::{CaselessType, extension_with_namesake};
-use alluvium_types::{BaseType, DataType, text};
+use alluvium_types::{BaseType, DataType};
 
 use super::recorder::{Recorder, Star, unstorable, written_name};
 use super::{entry_number, number};
@@ -132,18 +131,22 @@ impl Rewrite<'_> {
                     }
                 }
             }
+            // The tree was loaded with this annotation. The operand has got a new one if it still needs it.
+            ExprKind::Annotated { annotation, operand } if matches!(**annotation, Annotation::Operators(_)) => {
+                *expr = annotations::take(operand);
+            }
             // A cast to the operand's own type is not kept. A bare constant could be taken for the position of an output.
             ExprKind::Cast { operand, .. }
                 if own_type.is_some_and(|own| type_of(operand.pos) == Some(own) && !own.is_record())
                     && super::casts::reads_column(operand) =>
             {
-                *expr = markers::take(operand);
+                *expr = annotations::take(operand);
             }
             // A constant with a written cast needs no second one, except to the base type of a domain.
             ExprKind::Cast { operand, to } if number(operand.pos).is_none() => {
                 if let ExprKind::Cast { operand: constant, to: read_as } = &operand.kind
-                    && (constant.as_literal().is_some() || identity::label_oids(constant).is_some())
-                    && identity::type_of(&to.name) == identity::type_of(&read_as.name)
+                    && constant.as_literal().is_some()
+                    && to.name.oid() == read_as.name.oid()
                 {
                     *operand = constant.clone();
                 }
@@ -155,10 +158,8 @@ impl Rewrite<'_> {
 
     /// Whether an operand in stored form is of a type.
     fn is_of_type(&self, of: CaselessType, operand: &Expr) -> bool {
-        match markers::cast_type(operand) {
-            Some(to) => {
-                to.name.name == of.name() && to.array_bounds.is_empty() && identity::type_of(&to.name).is_none()
-            }
+        match annotations::cast_type(operand) {
+            Some(to) => to.name.name == of.name() && to.array_bounds.is_empty(),
             None => {
                 number(operand.pos).and_then(|number| self.recorder.types.get(&number)) == Some(&DataType::new(of.base))
             }
@@ -168,8 +169,8 @@ impl Rewrite<'_> {
     /// Marks the functions and implied operators of a caseless type. Shown without their schema, they could be read as those of `text`.
     fn mark_caseless(&self, of: CaselessType, expr: &mut Expr) {
         let mark = |item: &mut Expr| {
-            if markers::cast_type(item).is_none() && self.is_of_type(of, item) {
-                markers::extension_operand(item, of.name());
+            if annotations::cast_type(item).is_none() && self.is_of_type(of, item) {
+                annotations::extension_operand(item, of);
             }
         };
         match &mut expr.kind {
@@ -178,10 +179,10 @@ impl Rewrite<'_> {
                     && extension_with_namesake(&call.name.0.name) == Some(of.extension)
                     && call.args.iter().take(2).all(|arg| self.is_of_type(of, &arg.value)) =>
             {
-                call.name.0.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
+                identity::set_extension(&mut call.name.0, of.extension);
             }
             ExprKind::Like { operand, pattern, .. } if self.is_of_type(of, operand) => {
-                markers::extension_operand(pattern, of.name());
+                annotations::extension_operand(pattern, of);
             }
             ExprKind::InList { operand, list, .. } if self.is_of_type(of, operand) => list.iter_mut().for_each(mark),
             ExprKind::Between { operand, low, high, .. } if self.is_of_type(of, operand) => {
@@ -189,12 +190,12 @@ impl Rewrite<'_> {
                 mark(high);
             }
             ExprKind::InQuery { operand, .. } if self.is_of_type(of, operand) => {
-                markers::extension_operand(operand, of.name())
+                annotations::extension_operand(operand, of)
             }
             ExprKind::InQuery { operand: left, .. } | ExprKind::QuantifiedQuery { left, .. } => {
                 if let ExprKind::Row { fields, .. } = &mut left.kind {
                     let fields = fields.iter_mut().filter(|field| self.is_of_type(of, field));
-                    fields.for_each(|field| markers::extension_operand(field, of.name()));
+                    fields.for_each(|field| annotations::extension_operand(field, of));
                 }
             }
             ExprKind::Binary { left, right, .. } if matches!(left.kind, ExprKind::Row { .. }) => {
@@ -232,15 +233,20 @@ impl Rewrite<'_> {
                 }
             }
         } else if self.is_of_type(of, operand) && others.iter().all(|other| self.is_of_type(of, other)) {
-            markers::extension_operand(operand, of.name());
-            others.iter_mut().for_each(|other| markers::extension_operand(other, of.name()));
+            annotations::extension_operand(operand, of);
+            others.iter_mut().for_each(|other| annotations::extension_operand(other, of));
         }
     }
 
     /// Gives the name of a user-defined function or operator its identity. False for a built-in one.
-    fn identify(&self, name: &mut alluvium_syntax::ast::QualifiedName) -> bool {
+    fn identify(&self, name: &mut QualifiedName) -> bool {
         let oid = number(name.pos).and_then(|number| *self.recorder.routines.borrow().get(&number)?);
-        oid.map(|oid| name.qualifiers = vec![identity::routine(oid)]).is_some()
+        oid.map(|oid| identity::set_routine(name, oid)).is_some()
+    }
+
+    /// The extension of the built-in aggregate or operator that a name was resolved to.
+    fn extension_of(&self, name: &QualifiedName) -> Option<&'static str> {
+        self.recorder.extensions.borrow().get(&number(name.pos)?).copied()
     }
 
     /// The stored form of a string constant, if the binder gave it a type.
@@ -253,23 +259,16 @@ impl Rewrite<'_> {
         };
         let (data_type, to) = (*data_type, identity::type_name(*data_type));
         if others.iter().any(|(other, _)| *other != data_type) {
-            let varies = |of: DataType| is_time(of) || of.custom != 0 || identity::stored_type(of) != of;
+            let varies = |of: DataType| is_time(of) || of.custom != 0 || of.base.info().name.starts_with("reg");
             let is_fixed = !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
             return if is_fixed { Ok(None) } else { Err(unstorable("a constant that is read as several types")) };
         }
-        let operand = if data_type.custom != 0 && data_type.base != BaseType::Enum {
-            Literal::String(text::to_string(value, data_type, &self.context.eval.without_session())?).into()
-        } else if data_type.custom != 0 {
-            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(data_type.base_oid()));
-            identity::labels(written, data_type.array, labels)?
-        } else if built_in_type(&to).is_err() {
+        if data_type.custom == 0 && built_in_type(&to).is_err() {
             return Ok(None);
-        } else if value.is_null() {
-            Literal::String(written.clone()).into()
-        } else {
-            Literal::String(text::to_string(value, identity::stored_type(data_type), &EvalContext::detached())?).into()
-        };
-        Ok(Some(ExprKind::Cast { operand: Box::new(operand), to: Box::new(to) }.into()))
+        }
+        let stored = constant::store(value, data_type, &self.context.catalog)?;
+        let operand = stored.map_or_else(|| Literal::String(written.clone()), Literal::Value);
+        Ok(Some(ExprKind::Cast { operand: Box::new(operand.into()), to: Box::new(to) }.into()))
     }
 }
 
@@ -278,7 +277,7 @@ impl VisitorMut for Rewrite<'_> {
         let found = self.context.catalog.require_collation(&name.0, self.context.search_path)?;
         name.0.qualifiers.clear();
         if found.oid >= alluvium_catalog::FIRST_USER_OID {
-            name.0.name = alluvium_catalog::collation::identity(found.oid);
+            name.0 = identity::object(found.oid);
         }
         Ok(())
     }
@@ -303,15 +302,11 @@ impl VisitorMut for Rewrite<'_> {
             for locked in &mut lock.of {
                 let item = entries(&select.from).into_iter().find(|item| written_name(item) == locked.name);
                 let entry = item.and_then(entry_number).and_then(|number| self.recorder.entries.get(&number));
-                locked.name.clone_from(
-                    &entry
-                        .ok_or_else(|| {
-                            let message = format!("{} cannot be applied to a join", lock.strength.clause());
-                            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        })?
-                        .alias,
-                );
-                locked.qualifiers.clear();
+                let Some(entry) = entry else {
+                    let message = format!("{} cannot be applied to a join", lock.strength.clause());
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                };
+                *locked = entry.alias.clone().into();
             }
         }
         // A key that names a plain column is shown as that column. Under grouping sets two such outputs can differ.
@@ -341,7 +336,7 @@ impl VisitorMut for Rewrite<'_> {
                     join.condition = match equalities.len() {
                         0 if join.kind == JoinKind::Inner => JoinCondition::Cross,
                         0 => JoinCondition::On(Literal::Boolean(true).into()),
-                        _ => JoinCondition::On(markers::using(equalities, keeps_names)),
+                        _ => JoinCondition::On(annotations::using(equalities, keeps_names)),
                     };
                 }
                 return Ok(());
@@ -359,7 +354,7 @@ impl VisitorMut for Rewrite<'_> {
             _ if entry.needs_column_list || lists_columns => entry.columns.clone(),
             written => written.map(|alias| alias.columns).unwrap_or_default(),
         };
-        *alias = Some(Alias { name: Ident::new(&entry.alias), columns });
+        *alias = Some(Alias { name: entry.alias.clone(), columns });
         Ok(())
     }
 
@@ -376,7 +371,7 @@ impl VisitorMut for Rewrite<'_> {
             }
             ExprKind::Case { otherwise: otherwise @ None, .. } => {
                 let data_type = self.recorder.types.get(&own).filter(|of| !of.is_record() && !of.is_domain());
-                *otherwise = data_type.map(|of| Box::new(markers::implicit_cast(Literal::Null.into(), of.bare())));
+                *otherwise = data_type.map(|of| Box::new(annotations::implicit_cast(Literal::Null.into(), of.bare())));
             }
             ExprKind::Row { fields, explicit } => {
                 self.expand(fields);
@@ -399,12 +394,16 @@ impl VisitorMut for Rewrite<'_> {
     fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let cast = number(expr.pos).and_then(|number| self.recorder.casts.get(&number));
         let row = number(expr.pos).and_then(|number| self.recorder.rows.marked.get(&number));
+        let operators = number(expr.pos).and_then(|number| self.recorder.operators.annotated.get(&number));
         self.finish(expr)?;
+        if let Some(oids) = operators {
+            *expr = annotations::take(expr).annotated(Annotation::Operators(oids.clone()));
+        }
         if let Some(object) = row {
-            *expr = markers::row(*object, markers::take(expr));
+            *expr = annotations::take(expr).annotated(Annotation::AttributesOf(*object));
         }
         if let Some(to) = cast {
-            *expr = markers::implicit_cast(markers::take(expr), *to);
+            *expr = annotations::implicit_cast(annotations::take(expr), *to);
         }
         Ok(())
     }
@@ -414,23 +413,26 @@ impl VisitorMut for Rewrite<'_> {
             return Ok(());
         }
         // An alias is in pg_catalog and in an extension: the schema tells which of them is meant.
-        let is_alias = EXTENSIONS.iter().any(|extension| extension.aliases.contains(&name.name.as_str()));
-        let is_recorded = number(name.pos).is_some_and(|own| self.recorder.extensions.borrow().contains_key(&own));
-        let is_of_extension = is_recorded || is_alias && name.schema().is_some_and(|schema| schema != "pg_catalog");
-        if is_of_extension {
-            name.qualifiers = vec![identity::EXTENSION_SCHEMA.to_owned()];
-        } else if !name.name.starts_with('#') && name.schema() != Some("information_schema") {
+        let names_extension = name.extension().is_some() || name.schema().is_some_and(|schema| schema != "pg_catalog");
+        let of_alias = EXTENSIONS.iter().find(|found| names_extension && found.aliases.contains(&name.name.as_str()));
+        let extension = self.extension_of(name).or(of_alias.map(|found| found.name));
+        name.identity = None;
+        extension.into_iter().for_each(|extension| identity::set_extension(name, extension));
+        if name.schema() != Some("information_schema") {
             name.qualifiers = vec!["pg_catalog".to_owned()];
         }
         Ok(())
     }
 
-    fn operator(&mut self, name: &mut alluvium_syntax::ast::OperatorName) -> Result<()> {
-        self.identify(&mut name.0);
-        if let Some(extension) =
-            number(name.0.pos).and_then(|number| self.recorder.extensions.borrow().get(&number).copied())
-        {
-            name.0.qualifiers = vec![identity::extension(extension)];
+    fn operator(&mut self, OperatorName(name): &mut OperatorName) -> Result<()> {
+        // An operator without a number has been put in, and is in stored form.
+        if number(name.pos).is_none() || self.identify(name) {
+            return Ok(());
+        }
+        name.identity = None;
+        if let Some(extension) = self.extension_of(name) {
+            name.qualifiers.clear();
+            identity::set_extension(name, extension);
         }
         Ok(())
     }

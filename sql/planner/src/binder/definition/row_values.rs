@@ -1,4 +1,4 @@
-//! The nodes of a definition that list the attributes of a row type by position. They are marked in the stored text, so that they
+//! The nodes of a definition that list the attributes of a row type by position. They are annotated in the stored tree, so that they
 //! can follow a change of the type. A list whose node is not found here makes the definition refuse such a change.
 
 use alluvium_catalog::Oid;

@@ -143,11 +143,7 @@ impl Binder<'_> {
         {
             self.accesses.look_into(schema);
         }
-        if self.in_stored && data_type.base == BaseType::Xml {
-            // The `xmloption` of the reader does not apply to a constant that has been accepted.
-            return resolve::parse_text(text, data_type, &self.context.eval.without_session());
-        }
-        resolve::parse_text(text, data_type, &self.context.eval)
+        self.written_strings.read(text, data_type, &self.context.eval)
     }
 
     fn resolve_unknown(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Scalar> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::identity;
 use alluvium_catalog::{Catalog, Oid};
-use alluvium_syntax::ast::Alias;
+use alluvium_syntax::ast::{Alias, Ident};
 use alluvium_types::cast::{CastContext as Context, FieldMismatch, cannot_cast_record};
 use alluvium_types::{BaseType, DataType, RowType};
 
@@ -50,9 +50,12 @@ impl Binder<'_> {
     }
 
     /// The position of a field, by its name or by its identity in a stored expression.
-    pub(crate) fn field_position(&self, row_type: &RowType, name: &str) -> Option<usize> {
+    pub(crate) fn field_position(&self, row_type: &RowType, name: &Ident) -> Option<usize> {
+        if let Some(position) = identity::field_of(name) {
+            return (position < row_type.columns.len()).then_some(position);
+        }
         let of_identity = |(object, position)| Catalog::of_types(&self.context.eval)?.attribute_name(object, position);
-        let name = identity::column_of(name).and_then(of_identity).unwrap_or(name);
+        let name = identity::column_of(name).and_then(of_identity).unwrap_or(&name.name);
         row_type.columns.iter().position(|(own, _)| own == name)
     }
 

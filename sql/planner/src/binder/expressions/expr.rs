@@ -1,8 +1,8 @@
 //! Expressions: one arm for each form of the syntax tree.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::identity;
-use alluvium_syntax::ast::{ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
+use alluvium_catalog::stored;
+use alluvium_syntax::ast::{Annotation, ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType, Datum};
@@ -30,12 +30,24 @@ impl Binder<'_> {
     fn expr_of_definition(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         let outside = self.in_stored;
         self.in_stored |= expr.pos.is_stored();
-        let bound = self
-            .nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)));
-        match &bound {
-            Ok(scalar) => self.record_type(expr, scalar),
-            Err(_) => self.record_failure(expr, scope),
+        // Implied operators belong to one node: neither its operands nor the node around it have them.
+        let (node, implied) = match &expr.kind {
+            ExprKind::Annotated { annotation, operand } if let Annotation::Operators(oids) = &**annotation => {
+                (&**operand, oids.clone())
+            }
+            _ => (expr, Vec::new()),
+        };
+        let implied_outside = std::mem::replace(&mut self.implied_operators, implied);
+        let noted_outside = self.replace_noted_operators(Vec::new());
+        let mut bound = self
+            .nested(|binder| binder.expr_inner(node, scope).or_else(|error| binder.retry_notation(node, error, scope)));
+        if let Ok(scalar) = &bound
+            && let Err(error) = self.record_expression(expr, node, scalar, scope)
+        {
+            bound = Err(error);
         }
+        self.replace_noted_operators(noted_outside);
+        self.implied_operators = implied_outside;
         self.in_stored = outside;
         bound
     }
@@ -106,6 +118,10 @@ impl Binder<'_> {
             ExprKind::ArrayQuery(query) => return self.array_subquery(query, pos, scope),
             ExprKind::Subquery(query) => return self.scalar_subquery(query, pos, scope),
             ExprKind::Exists(query) => return self.exists(query, false, scope),
+            ExprKind::Annotated { annotation, operand } => match (&**annotation, &operand.kind) {
+                (Annotation::ProcedureCall, ExprKind::Call(call)) => self.procedure_call(call, scope),
+                _ => Err(SqlError::internal("a stored definition is bound with the annotations of its display")),
+            },
         };
         bound.map_err(|error| self.place(error, pos))
     }
@@ -133,7 +149,7 @@ impl Binder<'_> {
         Ok(scalar)
     }
 
-    fn identifier(&mut self, Ident { name, pos }: &Ident, scope: &Scope<'_>) -> Result<Scalar> {
+    fn identifier(&mut self, Ident { name, pos, .. }: &Ident, scope: &Scope<'_>) -> Result<Scalar> {
         match scope.unqualified(name)? {
             Some(Found::Column(scalar)) => {
                 self.note_use(&scalar, *pos, scope);
@@ -308,11 +324,6 @@ impl Binder<'_> {
 
     fn cast_expr(&mut self, operand: &Expr, to: &TypeName, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         let to = self.data_type(to)?;
-        if let Some(oids) = identity::label_oids(operand).filter(|_| to.custom != 0) {
-            let labels = self.context.eval.types().map_or(&[][..], |types| types.enum_labels(to.base_oid()));
-            let value = resolve::parse_text(&identity::label_names(oids, to.array, labels)?, to, &self.context.eval)?;
-            return Ok(Scalar::Literal { value, data_type: to });
-        }
         self.explicit_cast(operand, to, pos, scope)
     }
 
@@ -538,16 +549,28 @@ impl Binder<'_> {
         Ok(Scalar::ArrayLiteral { elements, data_type: element.array_type() })
     }
 
-    fn literal(&self, literal: &Literal) -> Result<Scalar> {
+    fn literal(&mut self, literal: &Literal) -> Result<Scalar> {
+        let eval = &self.context.eval;
         let parsed = |text: &str, data_type| {
-            Ok(Scalar::Literal { value: resolve::parse_text(text, data_type, &self.context.eval)?, data_type })
+            Ok(Scalar::Literal { value: resolve::parse_text(text, data_type, eval)?, data_type })
         };
         match literal {
             Literal::Null => Ok(Scalar::null(DataType::UNKNOWN)),
             Literal::Boolean(value) => Ok(Scalar::bool(*value)),
             Literal::Integer(value) => Ok(integer(*value)),
             Literal::Numeric(digits) => parsed(digits, DataType::NUMERIC),
-            Literal::String(text) => Ok(Scalar::Literal { value: Datum::text(text), data_type: DataType::UNKNOWN }),
+            Literal::String(text) => {
+                let text = std::sync::Arc::from(text.as_str());
+                // A stored definition, and the body of a function that is being inlined, may be another role's.
+                if !self.in_stored && !self.is_inlining() {
+                    self.written_strings.add(&text);
+                }
+                Ok(Scalar::Literal { value: Datum::Text(text), data_type: DataType::UNKNOWN })
+            }
+            Literal::Value(value) => {
+                let (value, data_type) = stored::constant::load(value, self.stored_catalog())?;
+                Ok(Scalar::Literal { value, data_type })
+            }
             Literal::Bits(digits) => parsed(digits, DataType::BIT),
         }
     }

@@ -24,11 +24,14 @@ fn other_notation(expr: &Expr, state: SqlState) -> Option<ExprKind> {
         (ExprKind::Call(written), SqlState::UNDEFINED_FUNCTION) => {
             let [arg] = written.args.as_slice() else { return None };
             let name = &written.name.0;
-            let is_plain =
-                name.qualifiers.is_empty() && arg.name.is_none() && !written.variadic && written.over.is_none();
+            let is_plain = name.qualifiers.is_empty()
+                && name.identity.is_none()
+                && arg.name.is_none()
+                && !written.variadic
+                && written.over.is_none();
             (is_plain && is_simple(&arg.value) && crate::binder::calls::call::require_plain_call(written).is_ok()).then(
                 || {
-                    let steps = vec![Step::Field(Ident { name: name.name.clone(), pos: expr.pos })];
+                    let steps = vec![Step::Field(Ident::at(&name.name, expr.pos))];
                     ExprKind::Indirection { base: Box::new(arg.value.clone()), steps }
                 },
             )

@@ -97,7 +97,9 @@ impl Binder<'_> {
     pub(crate) fn mark_absent(&mut self, rel: Rel, names: &mut Namespace) -> Rel {
         let mut marker: Option<ColumnId> = None;
         let mut added = None;
-        for item in names.items.iter_mut().filter(|item| item.marker.is_none() && !item.is_value) {
+        for item in
+            names.items.iter_mut().filter(|item| item.marker.is_none() && !item.is_value && !item.is_using_alias)
+        {
             item.marker = Some(match &item.columns {
                 ItemColumns::Table(scan) => scan.key(),
                 ItemColumns::Listed(_) => *marker.get_or_insert_with(|| {
@@ -129,7 +131,8 @@ impl Binder<'_> {
     }
 
     /// `row.column`.
-    pub(crate) fn field(&mut self, row: Scalar, name: &str) -> Result<Scalar> {
+    pub(crate) fn field(&mut self, row: Scalar, field: &Ident) -> Result<Scalar> {
+        let name = &field.name;
         let data_type = row.data_type();
         if !data_type.is_record() {
             let message = format!(
@@ -139,7 +142,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let row_type = self.row_type(&row);
-        let found = row_type.as_ref().and_then(|row_type| self.field_position(row_type, name));
+        let found = row_type.as_ref().and_then(|row_type| self.field_position(row_type, field));
         match (row_type, found) {
             (Some(row_type), Some(at)) => Ok(field_at(row, at, row_type.columns[at].1)),
             _ => {
@@ -173,10 +176,12 @@ impl Binder<'_> {
             let subscripts = steps.iter().take_while(|step| is_subscript(step)).count();
             value = match next {
                 Step::Field(name) => {
-                    self.record_fields(name.pos, &value, Some(&name.name))?;
+                    if name.identity.is_none() {
+                        self.record_fields(name.pos, &value, Some(&name.name));
+                    }
                     let is_entry =
                         !matches!(value, Scalar::Column { .. } | Scalar::Call { .. } | Scalar::Parameter { .. });
-                    self.field(value, &name.name).map_err(|error| {
+                    self.field(value, name).map_err(|error| {
                         self.place(if is_entry { named_row(error, root, name) } else { error }, root.start())
                     })?
                 }

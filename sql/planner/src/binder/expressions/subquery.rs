@@ -79,7 +79,7 @@ impl Binder<'_> {
         };
         if array.data_type().is_unknown() {
             // Unless the operator has no form for two such values, as `tsvector @@ tsquery`.
-            let alike = self.operators(operator.schema, operator.symbol).operator(Some(left_type), left_type);
+            let alike = self.operators(operator).operator(Some(left_type), left_type);
             let element = match alike {
                 Ok(_) => left_type,
                 Err(_) => self

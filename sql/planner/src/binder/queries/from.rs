@@ -146,8 +146,7 @@ impl Binder<'_> {
             let from_right = right.column(name)?.ok_or_else(|| missing("right"))?;
             self.accesses.read(&from_left);
             self.accesses.read(&from_right);
-            self.record_equality(name, &from_left, &from_right)?;
-            on.push(self.operator("=", from_left.clone(), from_right.clone())?);
+            on.push(self.using_equality(name, &from_left, &from_right)?);
             let (mut pair, data_type) = self.unify(vec![from_left, from_right], "JOIN/USING")?;
             let from_right = pair.pop().expect("two columns");
             let from_left = pair.pop().expect("two columns");
@@ -162,7 +161,9 @@ impl Binder<'_> {
         }
         let alias = match constraint {
             JoinCondition::Using { alias: Some(alias), .. } => {
-                Some(self.listed(alias.name.clone(), None, merged.clone(), None)?)
+                let mut names = self.listed(alias.name.clone(), None, merged.clone(), None)?;
+                names.items[0].is_using_alias = true;
+                Some(names)
             }
             _ => None,
         };
@@ -419,8 +420,7 @@ impl Binder<'_> {
             return self.xml_table(call, columns, alias, &scope).map_err(|error| self.place(error, expr.pos));
         }
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
-        let form = call
-            .and_then(|call| BuiltinForm::of(&function_name, &self.overloads(call.name.0.schema(), &function_name)));
+        let form = call.and_then(|call| BuiltinForm::of(&function_name, &self.overloads(&call.name.0)));
         let mut bound = None;
         if let Some((call, functions)) = call.and_then(|call| Some((call, self.user_functions(&call.name.0)?))) {
             let meaning = match self.resolve_call(call, &functions, &scope) {
@@ -476,7 +476,7 @@ impl Binder<'_> {
         };
         let bound = bound.map_or_else(|| self.args(&args, &scope), Ok)?;
         let is_hidden = extension_of_function(&function_name).is_some()
-            && !self.overloads(call.and_then(|call| call.name.0.schema()), &function_name).has_builtins();
+            && call.is_some_and(|call| !self.overloads(&call.name.0).has_builtins());
         let overloads = if is_hidden { Overloads::new(&function_name) } else { Overloads::builtin(&function_name) };
         let overloads = overloads.naming(&self.context.eval).casting(self.implicit_casts());
         // Syntax, as in PostgreSQL.

@@ -37,7 +37,7 @@ fn name(expr: &Expr) -> Option<(&str, bool)> {
             Some(Step::Field(field)) => &field.name,
             _ => return name(base),
         },
-        ExprKind::Collate { operand, .. } => return name(operand),
+        ExprKind::Collate { operand, .. } | ExprKind::Annotated { operand, .. } => return name(operand),
         ExprKind::Cast { operand, to } => return strong_name(operand).or(Some((&to.name.name, false))),
         ExprKind::Case { otherwise, .. } => {
             return otherwise.as_deref().and_then(strong_name).or(Some(("case", false)));

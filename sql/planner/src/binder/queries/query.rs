@@ -91,7 +91,7 @@ impl Binder<'_> {
 
     /// The output column that an ORDER BY or GROUP BY item names.
     pub(crate) fn named_output(&self, expr: &ast::Expr, output: &[Output]) -> Result<Option<usize>> {
-        let Some(ast::Ident { name, pos }) = expr.as_name() else { return Ok(None) };
+        let Some(ast::Ident { name, pos, .. }) = expr.as_name() else { return Ok(None) };
         let mut found: Option<usize> = None;
         for column in output.iter().filter(|column| column.name == *name) {
             if found.is_some_and(|id| id != column.id) {

@@ -305,7 +305,7 @@ impl Binder<'_> {
             }
             ExprKind::Indirection { base, steps } if let [steps @ .., Step::Star] = steps.as_slice() => {
                 let row = self.access(base, steps, scope)?;
-                self.record_fields(expr.pos, &row, None)?;
+                self.record_fields(expr.pos, &row, None);
                 items.extend(self.all_fields(row)?.into_iter().map(|(name, scalar)| Item { name, scalar }));
             }
             _ => return Ok(false),

@@ -153,7 +153,7 @@ impl Binder<'_> {
 
     /// The position of a column that is written.
     pub(crate) fn written_column(&self, written: &ColumnTarget, target: &WriteTarget) -> Result<usize> {
-        let ast::Ident { name, pos } = &written.column;
+        let ast::Ident { name, pos, .. } = &written.column;
         target.column(name).ok_or_else(|| self.place(target.no_column(name), *pos))?
     }
 

@@ -73,7 +73,9 @@ impl Binder<'_> {
             let Some(name) = name else { continue };
             let marker = self.columns.add(DataType::BYTEA, name);
             let exists = self.row_exists(change, is_old);
-            let item = self.returned_row(name, &namespace.items[target], (scan, old_first.filter(|_| is_old)), &exists);
+            let target = &namespace.items[target];
+            let mut item = self.returned_row(name, target, (scan, old_first.filter(|_| is_old)), &exists);
+            self.record_returned_row(target, is_old, &mut item)?;
             markers.push((marker, only_if(&exists, Scalar::bool(true))));
             let added = Namespace { items: vec![Item { marker: Some(marker), ..item }], merged: Some(Vec::new()) };
             widened.get_or_insert_with(|| namespace.clone()).join(added)?;
@@ -128,9 +130,6 @@ impl Binder<'_> {
                 usual
             }
         };
-        if self.recorder.is_some() {
-            return Err(SqlError::unsupported("RETURNING OLD and NEW in a stored definition"));
-        }
         Ok(Some(name))
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::{Definition, Deparser, Dependency};
+use alluvium_catalog::stored::{Definition, Deparser};
 use alluvium_catalog::{Oid, OperatorClass, PG_CATALOG_OID, Relation};
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
@@ -26,11 +26,7 @@ impl SessionContext {
         let run = || Arc::clone(self).open_text(&self.recall_query(oid, sizes, eval)?, eval)?.1.collect();
         let catalog = self.catalog()?;
         let Some(Relation::Index(found)) = catalog.relation_by_oid(oid) else { return run() };
-        // A domain's check may call a function too.
-        let has_code = |definition: &Definition| {
-            definition.calls_routines() || definition.dependencies().iter().any(|on| matches!(on, Dependency::Type(_)))
-        };
-        if !found.index.iter().flat_map(|index| index.definitions()).any(has_code) {
+        if !found.index.iter().flat_map(|index| index.definitions()).any(Definition::may_run_code) {
             return run();
         }
         if !catalog.acts_as(self.role(), found.table.owner) {

@@ -115,7 +115,7 @@ pub(super) fn parse_values(
 
 /// The context in which a sample is planned. A constant whose input would check a domain fails there, so no code of a role runs.
 fn without_effects(context: PlanContext<'_>) -> PlanContext<'_> {
-    PlanContext { eval: Arc::new(context.eval.without_effects()), ..context }
+    PlanContext { eval: Arc::new(context.eval.without_effects()).into(), ..context }
 }
 
 /// The settings under which the advisor's own statements are read.
@@ -129,7 +129,7 @@ impl Runner {
         let context = PlanContext {
             catalog: catalog.clone(),
             search_path: &self.context.environment().search_path,
-            eval: self.context.eval_context(),
+            eval: self.context.eval_context().into(),
             parameter_hints: &[],
             variables: Default::default(),
             source: "",

@@ -115,10 +115,11 @@ impl Runner {
         let (catalog, environment) = (self.repaired_catalog()?, self.context.environment());
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
+        let eval = self.context.eval_context();
         let context = PlanContext {
             catalog: catalog.clone(),
             search_path: &environment.search_path,
-            eval: self.context.eval_context(),
+            eval: Arc::clone(&eval).into(),
             parameter_hints: hints,
             variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
@@ -137,7 +138,7 @@ impl Runner {
         });
         let (planned, bound) = made?;
         let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
-        let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
+        let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &eval)?;
         plan.variants = bound.and_then(|bound| Variants::of(&plan, bound));
         plan.sizes = sizes.guesses();
         plan.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
@@ -154,10 +155,11 @@ impl Runner {
     ) -> Result<CachedPlan> {
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
+        let eval = self.context.eval_context();
         let context = PlanContext {
             catalog: self.context.catalog()?,
             search_path: &generic.dependencies.environment.search_path,
-            eval: self.context.eval_context(),
+            eval: Arc::clone(&eval).into(),
             parameter_hints: &[],
             variables: Default::default(),
             source: prepared.source(),
@@ -168,7 +170,7 @@ impl Runner {
             operators: self.operator_methods(),
         };
         let held_bytes = alluvium_base::memory::held_bytes();
-        let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &context.eval)?;
+        let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &eval)?;
         (variant.custom, variant.bytes) = (true, alluvium_base::memory::held_bytes().saturating_sub(held_bytes));
         Ok(variant)
     }
@@ -267,10 +269,11 @@ impl Runner {
         let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
         let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
         let sizes = TableSizes::new(self.transaction.clone());
+        let eval = self.context.eval_context();
         let context = PlanContext {
             catalog: catalog.clone(),
             search_path: &plan.dependencies.environment.search_path,
-            eval: self.context.eval_context(),
+            eval: Arc::clone(&eval).into(),
             parameter_hints: &hints,
             variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
             source: &parsed.source,
@@ -280,7 +283,6 @@ impl Runner {
             scans: self.scan_methods(),
             operators: self.operator_methods(),
         };
-        let eval = context.eval.clone();
         CachedPlan::new(
             alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)?,
             plan.dependencies.clone(),

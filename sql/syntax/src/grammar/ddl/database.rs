@@ -22,7 +22,7 @@ impl Parser<'_> {
         while !self.at_statement_end() {
             let pos = self.pos();
             let name = match self.eat([Kw::Connection, Kw::Limit]) {
-                true => Ident { name: "connection_limit".to_owned(), pos },
+                true => Ident::at("connection_limit", pos),
                 false => self.ident()?,
             };
             self.eat(Tk::Eq);

@@ -95,7 +95,7 @@ impl Parser<'_> {
     fn privilege(&mut self) -> Result<Privilege> {
         let pos = self.pos();
         let name = match self.keyword() {
-            _ if self.eat([Kw::Alter, Kw::System]) => Ident { name: "alter system".to_owned(), pos },
+            _ if self.eat([Kw::Alter, Kw::System]) => Ident::at("alter system", pos),
             Some(Kw::Select | Kw::References | Kw::Create) => self.label()?,
             _ => self.ident()?,
         };

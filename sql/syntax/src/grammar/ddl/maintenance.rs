@@ -36,7 +36,7 @@ impl Parser<'_> {
     fn keyword_as_option(&mut self, keyword: Kw) -> Option<UtilityOption> {
         let pos = self.pos();
         let given = self.eat(keyword) || keyword == Kw::Analyze && self.eat(Kw::Analyse);
-        given.then(|| UtilityOption { name: Ident { name: keyword.as_str().to_owned(), pos }, value: None })
+        given.then(|| UtilityOption { name: Ident::at(keyword.as_str(), pos), value: None })
     }
 
     /// VACUUM or ANALYZE.

@@ -97,7 +97,7 @@ impl Parser<'_> {
         if !self.at(Kw::Inherit) && !matches!(self.peek(), Tk::Word | Tk::QuotedName) {
             return self.unexpected();
         }
-        let Ident { name, pos } = self.label()?;
+        let Ident { name, pos, .. } = self.label()?;
         let positive = name.strip_prefix("no").unwrap_or(&name);
         match RoleAttribute::ALL.iter().find(|(_, sql)| sql.to_lowercase() == positive) {
             Some((attribute, _)) => Ok(RoleOptionKind::Attribute(*attribute, positive == name)),

@@ -154,7 +154,7 @@ impl Parser<'_> {
 
     fn partition_by(&mut self) -> Result<PartitionBy> {
         let Some(strategy) = self.eat_phrase() else {
-            let Ident { name, pos } = self.ident()?;
+            let Ident { name, pos, .. } = self.ident()?;
             let message = format!("unrecognized partitioning strategy \"{name}\"");
             return Err(self.error(pos, SqlState::INVALID_PARAMETER_VALUE, message));
         };
@@ -182,7 +182,7 @@ impl Parser<'_> {
         let start = self.pos();
         let given = self.parenthesized_list(|parser| Ok((parser.non_reserved_word()?, parser.unsigned_integer()?)))?;
         let (mut modulus, mut remainder) = (None, None);
-        for (Ident { name, pos }, value) in given {
+        for (Ident { name, pos, .. }, value) in given {
             let slot = match name.as_str() {
                 "modulus" => &mut modulus,
                 "remainder" => &mut remainder,

@@ -243,7 +243,7 @@ impl Parser<'_> {
             }
             Tk::Keyword(keyword @ (Kw::Like | Kw::Ilike)) if self.at_quantifier() => {
                 let name = [if negated { "!" } else { "" }, if keyword == Kw::Like { "~~" } else { "~~*" }].concat();
-                self.quantified(operand, OperatorName(QualifiedName { qualifiers: Vec::new(), name, pos }))
+                self.quantified(operand, OperatorName(QualifiedName::at(Vec::new(), name, pos)))
             }
             Tk::Keyword(Kw::Like) => self.pattern_match(operand, LikeKind::Like, negated),
             Tk::Keyword(Kw::Ilike) => self.pattern_match(operand, LikeKind::ILike, negated),

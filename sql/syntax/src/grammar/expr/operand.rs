@@ -90,7 +90,7 @@ impl Parser<'_> {
     fn call_or_typed_constant(&mut self, parts: Vec<Ident>, pos: Pos) -> Result<Expr> {
         let mut qualifiers: Vec<String> = parts.into_iter().map(|part| part.name).collect();
         let name = qualifiers.pop().expect("a name has a part");
-        let name = self.at_most_three_parts(QualifiedName { qualifiers, name, pos })?;
+        let name = self.at_most_three_parts(QualifiedName::at(qualifiers, name, pos))?;
         if self.at(Tk::String) {
             return self.typed_constant(TypeName::new(name));
         }

@@ -175,10 +175,10 @@ impl PlParser<'_> {
             (Some(ScopeKind::Block(place)), _) if !continues => place,
             // The routine's name stands for its outermost block.
             (Some(ScopeKind::Other), _) if !continues => 0,
-            (Some(_), Some(Ident { name, pos })) => {
+            (Some(_), Some(Ident { name, pos, .. })) => {
                 return Err(self.sql.syntax_error(pos, format!("block label \"{name}\" cannot be used in CONTINUE")));
             }
-            (None, Some(Ident { name, pos })) => {
+            (None, Some(Ident { name, pos, .. })) => {
                 let message =
                     format!("there is no label \"{name}\" attached to any block or loop enclosing this statement");
                 return Err(self.sql.syntax_error(pos, message));

@@ -166,5 +166,6 @@ impl PlParser<'_> {
 fn qualified(names: Vec<Ident>) -> QualifiedName {
     let pos = names[0].pos;
     let mut qualifiers: Vec<String> = names.into_iter().map(|part| part.name).collect();
-    QualifiedName { name: qualifiers.pop().unwrap_or_default(), qualifiers, pos }
+    let name = qualifiers.pop().unwrap_or_default();
+    QualifiedName::at(qualifiers, name, pos)
 }

@@ -153,7 +153,7 @@ impl PlParser<'_> {
         if !self.at_name() {
             return Ok(());
         }
-        let Ident { name, pos } = self.name()?;
+        let Ident { name, pos, .. } = self.name()?;
         let message = match label {
             Some(label) if label == name => return Ok(()),
             Some(label) => format!("end label \"{name}\" differs from block's label \"{label}\""),

@@ -114,7 +114,7 @@ impl PlParser<'_> {
         let first = if self.sql.at(Tk::Parameter) {
             let (name, pos) = (self.sql.text().to_owned(), self.sql.pos());
             self.sql.advance();
-            Ident { name, pos }
+            Ident::at(name, pos)
         } else {
             self.name()?
         };

@@ -1,4 +1,4 @@
-//! An evaluation context for values that the statement has not asked for, such as those of the planner's estimates.
+//! Evaluation contexts that can run no code of a role: for planning, and for values that the statement has not asked for.
 
 use std::sync::Arc;
 
@@ -9,54 +9,86 @@ use crate::functions::system::information::SystemInformation;
 use crate::functions::{EvalContext, SessionFunction, SessionFunctions};
 use crate::{BaseType, Datum, TidAliases, TypeLookup};
 
-/// Passes on only the lookups of a session. The trait's defaults discard notices and refuse to run code.
-struct LookupsOnly(Arc<dyn SessionFunctions>);
+/// Passes on only the lookups of a session. The trait's defaults refuse to run code, also in methods that are added later.
+struct LookupsOnly {
+    session: Arc<dyn SessionFunctions>,
+    /// Whether the results become part of the statement. The session then gets the notices, and learns what the results depend on.
+    reports: bool,
+}
 
 impl SessionFunctions for LookupsOnly {
     fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(format!("{function}() in an estimate")))
+        Err(SqlError::unsupported(format!("{function}() during planning")))
     }
 
     fn relation_oid(&self, name: &str) -> Result<Option<u32>> {
-        self.0.relation_oid(name)
+        self.session.relation_oid(name)
     }
 
     fn relation_name(&self, oid: u32) -> Option<String> {
-        self.0.relation_name(oid)
+        self.session.relation_name(oid)
     }
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
-        self.0.types_catalog()
+        self.session.types_catalog()
     }
 
     fn interrupt(&self) -> Option<&Interrupt> {
-        self.0.interrupt()
+        self.session.interrupt()
     }
 
     fn tid_aliases(&self) -> Option<&TidAliases> {
-        self.0.tid_aliases()
+        self.session.tid_aliases()
     }
 
     fn require_schema_usage(&self, name: &str) -> Result<()> {
-        self.0.require_schema_usage(name)
+        self.session.require_schema_usage(name)
     }
 
     fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
-        self.0.object_oid(kind, name)
+        self.session.object_oid(kind, name)
     }
 
     fn object_name(&self, kind: BaseType, oid: u32) -> Option<String> {
-        self.0.object_name(kind, oid)
+        self.session.object_name(kind, oid)
     }
 
     fn system_information(&self) -> &dyn SystemInformation {
-        self.0.system_information()
+        self.session.system_information()
+    }
+
+    fn notice(&self, notice: SqlError) {
+        if self.reports {
+            self.session.notice(notice);
+        }
+    }
+
+    fn clock_was_read(&self) {
+        if self.reports {
+            self.session.clock_was_read();
+        }
+    }
+
+    fn functions_were_read(&self, name: &str) {
+        if self.reports {
+            self.session.functions_were_read(name);
+        }
     }
 }
 
 impl EvalContext {
-    /// The same context, except that it sends no notice, and fails where it would run a routine, a query or a domain's check.
+    /// The same context, except that it fails where it would run a routine, a query or a domain's check.
+    pub fn without_code(&self) -> Self {
+        self.lookups_only(true)
+    }
+
+    /// As [`EvalContext::without_code`], and it sends no notice either.
     pub fn without_effects(&self) -> Self {
-        Self { session: Arc::new(LookupsOnly(self.session.clone())), ..self.clone() }
+        self.lookups_only(false)
+    }
+
+    fn lookups_only(&self, reports: bool) -> Self {
+        let session = Arc::new(LookupsOnly { session: self.session.clone(), reports });
+        Self { session, statement: None, ..self.clone() }
     }
 }

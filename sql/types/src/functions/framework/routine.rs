@@ -74,8 +74,8 @@ pub struct AggregateSteps {
     pub final_extra: bool,
     /// The type of the state, then those of the arguments.
     pub types: Vec<DataType>,
-    /// The first state.
-    pub initial: Datum,
+    /// The text of the first state; `None` is NULL. It is read when a group begins, because reading it can run the checks of domains.
+    pub initial: Option<String>,
 }
 
 impl Routine {
@@ -133,19 +133,36 @@ impl std::fmt::Debug for Routine {
 pub(crate) struct UserAggregate {
     steps: Arc<AggregateSteps>,
     state: Datum,
+    /// Whether the initial state has been read.
+    has_begun: bool,
     /// Without an initial state, a strict transition function begins with the first row's value.
     awaits_value: bool,
 }
 
 impl UserAggregate {
     pub fn new(steps: &Arc<AggregateSteps>) -> Self {
-        let awaits_value = steps.initial.is_null() && steps.transition.is_strict();
-        Self { steps: Arc::clone(steps), state: steps.initial.clone(), awaits_value }
+        let awaits_value = steps.initial.is_none() && steps.transition.is_strict();
+        Self { steps: Arc::clone(steps), state: Datum::Null, has_begun: false, awaits_value }
+    }
+
+    /// Reads the initial state, unless that has been done.
+    fn begin(&mut self, context: &EvalContext) -> Result<()> {
+        if !self.has_begun
+            && let Some(initial) = &self.steps.initial
+        {
+            let state_type = self.steps.types[0];
+            self.state = crate::text::parse(initial, state_type, context)?;
+            // No cast checks the initial state, and it can become the result.
+            context.check_domain(&self.state, state_type)?;
+        }
+        self.has_begun = true;
+        Ok(())
     }
 }
 
 impl AggregateState for UserAggregate {
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+        self.begin(context)?;
         let AggregateSteps { transition, types, .. } = &*self.steps;
         if transition.is_strict() {
             if args.iter().any(Datum::is_null) {
@@ -165,6 +182,7 @@ impl AggregateState for UserAggregate {
     }
 
     fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+        self.begin(context)?;
         let AggregateSteps { finish: Some(finish), final_extra, types, .. } = &*self.steps else {
             return Ok(self.state.clone());
         };

@@ -1,0 +1,53 @@
+//! [`PlanEval`]: the context in which the binder and the planner evaluate expressions. It cannot run code that a role has written.
+//!
+//! Planning binds the definitions of other roles: their views, defaults, policies and statistics. If it ran their code, it would do so
+//! with the rights of whoever plans. The one exception is a string that the planned statement itself contains. As in PostgreSQL, reading
+//! it as a row or a range checks the domains of its parts.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, text};
+use hashbrown::HashMap;
+
+/// An [`EvalContext`] in which a call of a routine, a query and the check of a domain fail with 0A000.
+#[derive(Clone)]
+pub struct PlanEval {
+    without_code: EvalContext,
+    /// Only [`WrittenStrings::read`] uses it.
+    of_session: Arc<EvalContext>,
+}
+
+impl From<Arc<EvalContext>> for PlanEval {
+    fn from(of_session: Arc<EvalContext>) -> Self {
+        Self { without_code: of_session.without_code(), of_session }
+    }
+}
+
+impl std::ops::Deref for PlanEval {
+    type Target = EvalContext;
+
+    fn deref(&self) -> &EvalContext {
+        &self.without_code
+    }
+}
+
+/// The string constants in the text of the statement that is being bound.
+///
+/// A string is known by its address, which the copies of a scalar share. It is held, so that no other string gets that address.
+#[derive(Default)]
+pub(crate) struct WrittenStrings(HashMap<usize, Arc<str>>);
+
+impl WrittenStrings {
+    pub fn add(&mut self, text: &Arc<str>) {
+        self.0.insert(text.as_ptr().addr(), Arc::clone(text));
+    }
+
+    /// Reads a string as a value of a type. 0A000 if that would check a domain, and the string is not one of the statement's.
+    pub fn read(&self, text: &str, data_type: DataType, eval: &PlanEval) -> Result<Datum> {
+        // A built-in type contains no domain.
+        let may_run_code = data_type.custom != 0 && self.0.contains_key(&text.as_ptr().addr());
+        text::parse(text, data_type, if may_run_code { &eval.of_session } else { &eval.without_code })
+    }
+}

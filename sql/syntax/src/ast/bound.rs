@@ -1,0 +1,51 @@
+//! The nodes that the binder adds to a tree: identities, constant values and annotations.
+//!
+//! The grammar never makes one of them, so the text of a client cannot name an object by its identity or supply the bytes of a
+//! value. They print in braces, which no statement can contain.
+
+use super::{Ident, TypeName};
+
+/// What a name means, independently of the search path and of later renames.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// A relation, type, function, operator or collation, by its OID.
+    Object(u32),
+    /// A built-in function, operator or type that belongs to the extension of this name. The name of the node selects it.
+    Extension(String),
+    /// An entry of FROM that is called after its relation, by a number that is unique in the tree.
+    Entry(usize),
+    /// A column of a relation, or an attribute of a composite type.
+    Column {
+        /// The OID of the relation or the type. It is 0 for the table that the definition belongs to.
+        relation: u32,
+        /// The position from 0. Dropped columns count.
+        position: usize,
+    },
+    /// The field of an anonymous row at this position from 0.
+    Field(usize),
+}
+
+/// A constant that has been read and checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TypedValue {
+    /// The OID of its type.
+    pub type_oid: u32,
+    /// The value, as a row of a table would store it.
+    pub bytes: Box<[u8]>,
+}
+
+/// A fact about an expression that its syntax has no place for.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Annotation {
+    /// The binder converts the expression to this type.
+    ImplicitCast(TypeName),
+    /// The expression is `ROW(…)` or a function in FROM. Its fields are the attributes of the type or relation with this OID.
+    AttributesOf(u32),
+    /// The expression has the equalities of a join that was written with USING or NATURAL. The list has the name of each
+    /// equality's column, or is empty if the join must be shown with ON.
+    Using(Vec<Ident>),
+    /// The OIDs of the user-defined operators that the expression itself applies without naming them, as CASE and NULLIF do.
+    Operators(Vec<u32>),
+    /// The expression is the call of a procedure by CALL.
+    ProcedureCall,
+}
