@@ -2,7 +2,7 @@
 //!
 //! `tests/formats/write` makes them, and `docs/internals/formats.md` says when. If a test here fails, mend the program: users have such data.
 
-mod newer;
+mod refused;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -65,7 +65,10 @@ impl Stored {
     }
 }
 
-/// The versions that have stored directories, oldest first.
+/// The one version whose directories are refused. Until 0.4.0, a format may change without an upgrade path.
+const REFUSED_VERSION: &str = "0.3.0";
+
+/// The versions whose stored directories can be opened, oldest first.
 fn versions() -> Vec<String> {
     let entries = std::fs::read_dir(repository().join("tests/formats")).expect("the folder exists");
     let folders = entries.map(|entry| entry.expect("an entry")).filter(|entry| entry.path().is_dir());
@@ -73,7 +76,7 @@ fn versions() -> Vec<String> {
     let numbers =
         |version: &String| version.split('.').map(|part| part.parse().expect("a number")).collect::<Vec<u32>>();
     versions.sort_by_key(numbers);
-    assert_eq!(versions.first().map(String::as_str), Some("0.3.0"), "the promise begins with 0.3.0");
+    assert_eq!(versions.remove(0), REFUSED_VERSION);
     versions
 }
 
@@ -158,7 +161,7 @@ fn a_new_format_or_release_has_stored_directories() {
     }
     let changelog = read(&repository().join("CHANGELOG.md"));
     let headings = changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split_once(" ("));
-    for (version, _) in headings.filter(|(_, date)| *date != "unreleased)") {
+    for (version, _) in headings.filter(|(version, date)| *date != "unreleased)" && *version != REFUSED_VERSION) {
         assert!(versions().iter().any(|stored| stored == version), "run tests/formats/write for {version}");
     }
 }

@@ -1,7 +1,7 @@
 //! A backup's descriptor: its image, and every object that belongs to it with size and checksum.
 //!
 //! ```text
-//! magic "ALBK" · version u8 = 2 · part* · crc32 of the object's key and everything before
+//! magic "ALBK" · version u8 = 3 · part* · crc32 of the object's key and everything before
 //! part: length u32 · bytes
 //! ```
 //!
@@ -20,7 +20,7 @@ use crate::image::Image;
 use crate::record::BackupRecord;
 
 const MAGIC: [u8; 4] = *b"ALBK";
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// A layer, or a piece of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +119,10 @@ pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupE
     bytes.advance(MAGIC.len());
     let version = bytes.get_u8();
     if version != VERSION {
-        let reason = format!("object {key:?} has format version {version}; this program reads {VERSION}");
+        let mut reason = format!("object {key:?} has format version {version}; this program reads {VERSION}");
+        if version < VERSION {
+            reason.push_str(": restore the backup with the release that wrote it, and move the data with pg_dump");
+        }
         return Err(BackupError::Refused(reason));
     }
     let mut parts = Vec::new();

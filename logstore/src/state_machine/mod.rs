@@ -27,7 +27,7 @@ pub const MAX_CONSUMERS: usize = 16_384;
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
 /// The first byte of the encoding. No other version is read.
-pub(crate) const VERSION: u8 = 7;
+pub(crate) const VERSION: u8 = 8;
 
 /// One branch's stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -295,8 +295,10 @@ impl StateMachine {
     pub fn decode(mut bytes: Bytes) -> Result<StateMachine, Malformed> {
         const WHAT: &str = "log state machine";
         let bytes = &mut bytes;
-        if get_u8(bytes, WHAT)? != VERSION {
-            return Err(Malformed("log state machine version"));
+        match get_u8(bytes, WHAT)? {
+            VERSION => {}
+            ..VERSION => return Err(Malformed("log state of an earlier release (move its data with pg_dump)")),
+            _ => return Err(Malformed("log state machine version")),
         }
         let mut machine = StateMachine { applied_index: get_u64(bytes, WHAT)?, ..StateMachine::default() };
         for _ in 0..get_length(bytes, MAX_BRANCHES, WHAT)? {

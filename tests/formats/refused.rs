@@ -1,4 +1,4 @@
-//! Data of a newer release is refused, and left as it is. Such a release raises the versions of the log's state machine and of the manifest.
+//! Data of a newer release, or of one that is no longer read, is refused and left as it is. A change of format raises the versions of the log's state machine and of the manifest.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use alluvium_logstore::segment::Checkpoint;
 use alluvium_logstore::segment::format::{RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
 
-use super::newest;
+use super::{REFUSED_VERSION, Stored, newest};
 use crate::harness::binary;
 use crate::harness::tier::Tier;
 
@@ -76,4 +76,22 @@ fn a_newer_store_is_refused_untouched() {
     bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
     std::fs::write(&path, bytes).expect("it is ours");
     assert_refused(&stored.path("plain"), &stored.path("plain/objects"), &format!("has format version {version}"));
+}
+
+#[test]
+fn an_older_log_is_refused_untouched() {
+    let stored = Stored::of(REFUSED_VERSION);
+    assert_refused(&stored.path("plain"), &stored.path("plain"), "pg_dump");
+}
+
+#[test]
+fn an_older_backup_is_refused_untouched() {
+    let stored = Stored::of(REFUSED_VERSION);
+    let before = checksums(&stored.path("plain/backups"));
+    let mut restore = Command::new(binary());
+    restore.args(["ctl", "disaster-recovery", "--yes", "--from", &stored.url("plain/backups")]);
+    let output = restore.args(["--store", &stored.url("restored")]).stdin(Stdio::null()).output().expect("it starts");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("pg_dump"), "{said}");
+    assert_eq!(checksums(&stored.path("plain/backups")), before);
 }
