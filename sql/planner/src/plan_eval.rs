@@ -2,7 +2,7 @@
 //!
 //! Planning binds the definitions of other roles: their views, defaults, policies and statistics. If it ran their code, it would do so
 //! with the rights of whoever plans. The one exception is a string that the planned statement itself contains. As in PostgreSQL, reading
-//! it as a row or a range checks the domains of its parts.
+//! it as a row, a range or an array checks the domains of its parts.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 #[derive(Clone)]
 pub struct PlanEval {
     without_code: EvalContext,
-    /// Only [`WrittenStrings::read`] uses it.
+    /// Only [`WrittenStrings`] uses it.
     of_session: Arc<EvalContext>,
 }
 
@@ -46,8 +46,17 @@ impl WrittenStrings {
 
     /// Reads a string as a value of a type. 0A000 if that would check a domain, and the string is not one of the statement's.
     pub fn read(&self, text: &str, data_type: DataType, eval: &PlanEval) -> Result<Datum> {
+        text::parse(text, data_type, self.context_of(text, data_type, eval))
+    }
+
+    /// Checks the value of a string against a domain. 0A000 if the string is not one of the statement's.
+    pub fn check(&self, text: &str, value: &Datum, data_type: DataType, eval: &PlanEval) -> Result<()> {
+        self.context_of(text, data_type, eval).check_domain(value, data_type)
+    }
+
+    fn context_of<'e>(&self, text: &str, data_type: DataType, eval: &'e PlanEval) -> &'e EvalContext {
         // A built-in type contains no domain.
         let may_run_code = data_type.custom != 0 && self.0.contains_key(&text.as_ptr().addr());
-        text::parse(text, data_type, if may_run_code { &eval.of_session } else { &eval.without_code })
+        if may_run_code { &eval.of_session } else { &eval.without_code }
     }
 }

@@ -12,7 +12,7 @@ use alluvium_syntax::ast::{
     self, ColumnRef, Expr, ExprKind, FromItem, Ident, Identity, Pos, QualifiedName, Select, SpecialForm, Window,
 };
 use alluvium_syntax::{Visitor, Walk};
-use alluvium_types::{DataType, Datum};
+use alluvium_types::{DataType, Datum, DomainScope};
 use hashbrown::{HashMap, HashSet};
 
 use super::{Definer, entry_number, number};
@@ -557,5 +557,25 @@ impl Binder<'_> {
         };
         recorder.constants.entry(number).or_default().push((data_type.bare(), value.clone()));
         Ok(Some(value))
+    }
+
+    /// Makes a string constant that has just been read one of type `to`, if that is an array of a domain. Its elements are checked now.
+    /// False for any other string or type.
+    pub(in crate::binder) fn record_checked_elements(
+        &mut self,
+        text: &str,
+        value: &Datum,
+        to: DataType,
+    ) -> Result<bool> {
+        let Some(recorder) = self.recorder.as_mut().filter(|_| to.scope == DomainScope::Elements) else {
+            return Ok(false);
+        };
+        let number = recorder.strings.get(&text.as_ptr().addr()).map(|(number, _)| number);
+        let Some(reading) = number.and_then(|number| recorder.constants.get_mut(number)?.last_mut()) else {
+            return Ok(false);
+        };
+        self.written_strings.check(text, value, to, &self.context.eval)?;
+        *reading = (to, value.clone());
+        Ok(true)
     }
 }

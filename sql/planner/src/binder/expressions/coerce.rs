@@ -29,7 +29,17 @@ impl Binder<'_> {
         if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
             // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
             let context = context.max(Context::Assignment);
-            return Ok(self.convert(scalar, to.beneath(), context)?.map(|value| domain_value(value, to)));
+            let text = match &scalar {
+                Scalar::Literal { value: Datum::Text(text), .. } if from.is_unknown() => Some(text.clone()),
+                _ => None,
+            };
+            let Some(converted) = self.convert(scalar, to.beneath(), context)? else { return Ok(None) };
+            if let (Some(text), Scalar::Literal { value, .. }) = (text, &converted)
+                && self.record_checked_elements(&text, value, to)?
+            {
+                return Ok(Some(relabel(converted, to)));
+            }
+            return Ok(Some(domain_value(converted, to)));
         }
         self.convert(scalar, to, context)
     }

@@ -5,7 +5,7 @@ use alluvium_catalog::stored;
 use alluvium_syntax::ast::{Annotation, ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::Intrinsic;
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{BaseType, DataType, Datum, DomainScope};
 
 use super::comparison::list_agrees_with_operators;
 use super::constant;
@@ -329,7 +329,10 @@ impl Binder<'_> {
 
     /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
     fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
-        if to.beneath() != to {
+        // A constant array of a domain is read as such, and its elements are checked only once.
+        let is_constant_array = to.scope == DomainScope::Elements
+            && matches!(inner.as_literal(), Some(Literal::String(_) | Literal::Value(_)));
+        if to.beneath() != to && !is_constant_array {
             let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
             return self.coerce(value, to, Context::Explicit);
         }
