@@ -121,6 +121,17 @@ impl LockTable {
         self.give_back(owner, name, modes);
     }
 
+    /// Turns the newest grant of a row's lock into one of weaker modes. The lock is not free in between.
+    pub(crate) fn replace_grant(&self, owner: OwnerId, grant: &mut Grant, weaker: LockModes, handover: Handover) {
+        assert!(grant.modes.covers_row(weaker), "{weaker:?} is not weaker than {:?}", grant.modes);
+        self.commit_lsns.note_release(grant.name, grant.modes, handover);
+        self.change(&mut self.shard(grant.name).lock(), grant.name, |lock| {
+            lock.hold(owner, weaker);
+            lock.weaken(owner, grant.before.union(weaker));
+        });
+        grant.modes = weaker;
+    }
+
     /// Releases some modes of a table's lock, on whichever path they were taken.
     #[inline]
     pub(crate) fn unlock_table(&self, owner: OwnerId, table: u64, modes: LockModes, handover: Handover) {

@@ -1,7 +1,7 @@
 //! [`Locks`]: the locks that a transaction has taken, in order, so that a savepoint can give back what came after it.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{RowLockMode, SavepointId, TableLockMode};
+use alluvium_base::store::{ProbedLocks, RowLockMode, SavepointId, TableLockMode};
 use smallvec::SmallVec;
 
 use super::overlay::reservations::Reservations;
@@ -190,10 +190,22 @@ impl Locks {
         }
     }
 
-    /// Gives back the locks taken after a mark, and makes those as weak as they were that have got stronger.
-    pub fn return_to(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
-        self.release_after(table, mark, handover);
-        self.tables.clone_from(&mark.tables);
+    /// Gives back the locks of one kind that were taken after a mark.
+    pub fn undo_probe(&mut self, table: &LockTable, mark: &Mark, kind: ProbedLocks, handover: Handover) {
+        match kind {
+            ProbedLocks::Rows => self.release_rows_after(table, mark, handover),
+            ProbedLocks::Deletions => self.weaken_deletions_after(table, mark, handover),
+            ProbedLocks::Tables => self.release_tables_after(table, mark, handover),
+        }
+    }
+
+    /// See [`ProbedLocks::Deletions`]. A lock that has moved to disk keeps its mode, which may cost a needless wait.
+    fn weaken_deletions_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
+        let first = mark.rows.saturating_sub(self.spilled_rows()) as usize;
+        let is_deletion = |grant: &&mut Grant| grant.modes == LockModes::of_row(RowLockMode::Delete);
+        for grant in self.rows.iter_mut().skip(first).filter(is_deletion) {
+            table.replace_grant(self.owner, grant, LockModes::of_row(RowLockMode::NoKeyUpdate), handover);
+        }
     }
 
     pub fn savepoint(&mut self, id: SavepointId) {
@@ -209,22 +221,29 @@ impl Locks {
         self.savepoints.truncate(position);
     }
 
-    /// [`Locks::return_to`] for a savepoint, which stays.
+    /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger. The savepoint stays.
     pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, handover: Handover) {
         let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);
         let mark = self.savepoints[position].1.clone();
-        self.return_to(table, &mark, handover);
+        self.release_after(table, &mark, handover);
     }
 
     /// Releases all locks.
     pub fn finish(&mut self, table: &LockTable, handover: Handover) {
         self.release_after(table, &Mark::default(), handover);
-        self.tables.clear();
     }
 
     #[inline]
     fn release_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
+        self.release_rows_after(table, mark, handover);
+        release_grants(table, self.owner, &mut self.advisory, mark.advisory, handover);
+        self.release_tables_after(table, mark, handover);
+    }
+
+    /// Releases the row locks, claims and reservations that were taken after a mark.
+    #[inline]
+    fn release_rows_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
         // They go first: a waiter that is woken must not find them again.
         match (&self.reservations, mark.reservations) {
             (Some(reservations), Some(savepoint)) => reservations.rollback_to(savepoint),
@@ -232,7 +251,10 @@ impl Locks {
         }
         self.key_updates.truncate(mark.key_updates);
         self.release_rows_from(table, mark.rows, handover);
-        release_grants(table, self.owner, &mut self.advisory, mark.advisory, handover);
+    }
+
+    #[inline]
+    fn release_tables_after(&mut self, table: &LockTable, mark: &Mark, handover: Handover) {
         // Tables are only appended, so they have the same positions in the mark.
         for (at, (oid, modes)) in self.tables.iter().enumerate() {
             let released = mark.tables.get(at).map_or(*modes, |(_, kept)| modes.minus(*kept));
@@ -240,6 +262,7 @@ impl Locks {
                 table.unlock_table(self.owner, *oid, released, handover);
             }
         }
+        self.tables.clone_from(&mark.tables);
     }
 }
 

@@ -37,7 +37,7 @@ pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
 pub use self::range_batch::RangeBatch;
 pub use self::reservation::Reservation;
-pub use self::row_locks::{KeyClaim, RowLockMode};
+pub use self::row_locks::{KeyClaim, ProbedLocks, RowLockMode};
 pub use self::statement::{
     LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements,
 };
@@ -359,8 +359,9 @@ pub trait Transaction: Statements + Send + Sync {
     /// Reduces the lock of a row to its [strength](RowLockMode::strength), unless the transaction has written the row. A statement calls
     /// this when it has locked a row in order to write it, and then leaves it as it is.
     fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()>;
-    /// Runs `probe`, which must not write, and releases the locks that it took unless it returns true. Calls do not nest.
-    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
+    /// Runs `probe`, which must not write. Unless it returns true, the locks of one kind that it took are given back. Any other lock
+    /// stays, because the code that took it may have noted it as held. Calls do not nest.
+    fn keep_locks_if(&self, kind: ProbedLocks, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
     /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock would last.

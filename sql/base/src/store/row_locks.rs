@@ -51,6 +51,17 @@ impl RowLockMode {
     }
 }
 
+/// The locks that a [probe](super::Transaction::keep_locks_if) may give back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbedLocks {
+    /// Row locks, claims and reservations. They are released.
+    Rows,
+    /// Row locks in the mode [`RowLockMode::Delete`]. They become [`RowLockMode::NoKeyUpdate`], so no waiting writer gets the row in between.
+    Deletions,
+    /// Table locks. They are released.
+    Tables,
+}
+
 /// The outcome of [`Transaction::claim_key`](super::Transaction::claim_key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyClaim {

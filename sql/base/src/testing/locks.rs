@@ -9,7 +9,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
-use crate::store::{AdvisoryKey, LockStatus, LockTarget, RowLockMode, TableLockMode, WaitPolicy};
+use crate::store::{AdvisoryKey, LockStatus, LockTarget, ProbedLocks, RowLockMode, TableLockMode, WaitPolicy};
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum LockName {
@@ -122,6 +122,15 @@ impl State {
         false
     }
 
+    /// Gives one mode of a lock to an owner, unless it has that mode.
+    fn hold(&mut self, owner: Owner, name: LockName, mode: LockMode) {
+        let holders = self.holders.entry(name.clone()).or_default();
+        if !holders.contains(&(owner, mode)) {
+            holders.push((owner, mode));
+            self.held.entry(owner).or_default().push((name, mode));
+        }
+    }
+
     /// Takes one mode of a lock from its holder.
     fn release(&mut self, owner: Owner, name: &LockName, mode: LockMode) {
         if let Some(holders) = self.holders.get_mut(name) {
@@ -158,11 +167,7 @@ impl LockTable {
             let blockers = state.blockers(owner, &name, mode);
             if blockers.is_empty() {
                 state.waits.remove(&owner);
-                let holders = state.holders.entry(name.clone()).or_default();
-                if !holders.contains(&(owner, mode)) {
-                    holders.push((owner, mode));
-                    state.held.entry(owner).or_default().push((name, mode));
-                }
+                state.hold(owner, name, mode);
                 return Ok(true);
             }
             match wait {
@@ -200,6 +205,27 @@ impl LockTable {
         taken.iter().for_each(|(name, mode)| state.release(owner, name, *mode));
         if mark == 0 {
             state.held.remove(&owner);
+        }
+        drop(state);
+        self.released.notify_all();
+    }
+
+    /// Gives back the locks of one kind that an owner has taken after a mark.
+    pub(super) fn undo_probe(&self, owner: Owner, mark: usize, kind: ProbedLocks) {
+        let is_probed = |(name, mode): &mut (LockName, LockMode)| match kind {
+            ProbedLocks::Rows => matches!(name, LockName::Row(..)),
+            ProbedLocks::Deletions => *mode == LockMode::Row(RowLockMode::Delete),
+            ProbedLocks::Tables => matches!(name, LockName::Table(_)),
+        };
+        let mut state = self.state.lock();
+        let Some(held) = state.held.get_mut(&owner) else { return };
+        let probed: Vec<_> = held.extract_if(mark.min(held.len()).., is_probed).collect();
+        let weaker = LockMode::Row(RowLockMode::NoKeyUpdate);
+        for (name, mode) in probed {
+            state.release(owner, &name, mode);
+            if kind == ProbedLocks::Deletions {
+                state.hold(owner, name, weaker);
+            }
         }
         drop(state);
         self.released.notify_all();

@@ -16,8 +16,8 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{
     AdvisoryKey, BulkLoader, BulkPush, Cursor, CursorMark, Direction, IsolationLevel, KeyClaim, KeyRange, LockedRow,
-    RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, TableLockMode, Transaction,
-    TransactionOptions, WaitPolicy,
+    ProbedLocks, RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, TableLockMode,
+    Transaction, TransactionOptions, WaitPolicy,
 };
 
 /// One write to a key.
@@ -430,17 +430,17 @@ impl Transaction for MemoryTransaction {
         Ok(())
     }
 
-    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+    fn keep_locks_if(&self, kind: ProbedLocks, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
         let mark = self.shared.locks.mark(self.owner);
         let keeps = probe();
         if !matches!(keeps, Ok(true)) {
-            self.shared.locks.release_after(self.owner, mark);
+            self.shared.locks.undo_probe(self.owner, mark, kind);
         }
         keeps
     }
 
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.keep_locks_if(&mut || self.lock_key(tree, key).map(|()| false)).map(drop)
+        self.keep_locks_if(ProbedLocks::Rows, &mut || self.lock_key(tree, key).map(|()| false)).map(drop)
     }
 
     /// This store admits the reservations of one transaction for each tree.
@@ -463,7 +463,8 @@ impl Transaction for MemoryTransaction {
 
     /// Waiters hold up no other request in this store.
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()> {
-        self.keep_locks_if(&mut || self.lock_table(table, mode, WaitPolicy::Block).map(|_| false)).map(drop)
+        let mut wait = || self.lock_table(table, mode, WaitPolicy::Block).map(|_| false);
+        self.keep_locks_if(ProbedLocks::Tables, &mut wait).map(drop)
     }
 
     /// This store has no pages to free.

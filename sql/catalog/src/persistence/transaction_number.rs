@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Store, Transaction};
+use alluvium_base::store::{ProbedLocks, Store, Transaction};
 use alluvium_base::striped::Striped;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
@@ -196,7 +196,7 @@ impl TransactionNumbers {
             }
             Ok(false)
         };
-        transaction.keep_locks_if(&mut reserve).map(drop)
+        transaction.keep_locks_if(ProbedLocks::Rows, &mut reserve).map(drop)
     }
 
     /// Begins the next block if this one is used up. Another round is needed only if other transactions have used a whole block.

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, Store, Suspension, TableLockMode};
+use alluvium_base::store::{Direction, KeyRange, ProbedLocks, Store, Suspension, TableLockMode};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{BuildStage, Index, Table};
 use alluvium_executor::table::IndexAccess;
@@ -81,7 +81,7 @@ impl DdlTransaction<'_> {
             work.publish_unfinished(table, &index, BuildStage::Unchecked)
         })?;
         self.wait_for_writers(table)?;
-        transaction.keep_locks_if(&mut || {
+        transaction.keep_locks_if(ProbedLocks::Tables, &mut || {
             self.lock_yielding(index.oid, NO_WRITERS, || catch_up.approach(self))?;
             catch_up.finish(self)?;
             drop(suspended.take());

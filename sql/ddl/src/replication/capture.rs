@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_base::store::{ProbedLocks, TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::new_tables_lock;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Catalog, Database, Oid, Publication, PublicationMember, Table};
@@ -115,7 +115,9 @@ impl DdlTransaction<'_> {
             keys.iter().try_for_each(|key| transaction.wait_for_lockers(*key, mode))?;
             let mut lock = || -> Result<bool> {
                 let mut rounds = 0..(FIRST_ROUNDS << pause);
-                rounds.try_fold(false, |is_locked, _| Ok(is_locked || transaction.keep_locks_if(&mut lock_all)?))
+                rounds.try_fold(false, |is_locked, _| {
+                    Ok(is_locked || transaction.keep_locks_if(ProbedLocks::Tables, &mut lock_all)?)
+                })
             };
             if self.context.manager.store().pausing_writers(keys, &mut lock)? {
                 return Ok(());

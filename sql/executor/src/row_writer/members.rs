@@ -252,7 +252,6 @@ impl RowWriter {
         let action = intent.action();
         let (mode, mut checked_update) = match intent {
             Intent::Delete => (member.writer.lock_mode_for_deletion(), None),
-            Intent::Reconsider => (member.writer.lock_mode_for_reconsidering(), None),
             Intent::Update(assignments, new) => self.prepare_update_in(&member, &values, assignments, new, cx)?,
         };
         values.push(locator);

@@ -39,15 +39,13 @@ pub(crate) enum Intent<'a> {
     /// An update to the columns that [`RowWriter::assign`] has computed.
     Update(&'a Assignments, &'a mut [Datum]),
     Delete,
-    /// A deletion of MERGE whose row has changed, so that another action may apply.
-    Reconsider,
 }
 
 impl Intent<'_> {
     pub(super) fn action(&self) -> RowAction {
         match self {
             Self::Update(..) => RowAction::Update,
-            Self::Delete | Self::Reconsider => RowAction::Delete,
+            Self::Delete => RowAction::Delete,
         }
     }
 }
@@ -91,7 +89,6 @@ impl RowWriter {
         let action = intent.action();
         let (mode, is_checked) = match intent {
             Intent::Delete => (self.lock_mode_for_deletion(), false),
-            Intent::Reconsider => (self.lock_mode_for_reconsidering(), false),
             Intent::Update(assignments, _) if self.triggers_before(TriggerEvent::Update).is_some() => {
                 (self.lock_mode_by_columns(assignments), false)
             }
@@ -131,12 +128,6 @@ impl RowWriter {
     #[inline]
     pub(super) fn lock_mode_for_deletion(&self) -> RowLockMode {
         if self.triggers_before(TriggerEvent::Delete).is_some() { RowLockMode::Exclusive } else { RowLockMode::Delete }
-    }
-
-    /// The mode for [`Intent::Reconsider`]. As in PostgreSQL, BEFORE triggers of the deletion keep its strength.
-    pub(super) fn lock_mode_for_reconsidering(&self) -> RowLockMode {
-        let has_triggers = self.triggers_before(TriggerEvent::Delete).is_some();
-        if has_triggers { RowLockMode::Exclusive } else { RowLockMode::NoKeyUpdate }
     }
 
     /// The mode for an update whose new values are not known yet: ON CONFLICT DO UPDATE, or one with BEFORE triggers.

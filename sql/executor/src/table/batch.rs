@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::ProbedLocks;
 use alluvium_storage::TreeId;
 use alluvium_storage::row::RowEncoder;
 use alluvium_storage::row::RowVersion;
@@ -181,7 +182,7 @@ impl RowBatch {
         batches.iter_mut().for_each(|batch| batch.sort());
         let mut claim_all =
             || batches.iter().try_fold(true, |are_free, batch| Ok(are_free && batch.claim_all(context)?));
-        if !context.statement.keep_locks_if(&mut claim_all).map_err(|error| (0, error.into()))? {
+        if !context.statement.keep_locks_if(ProbedLocks::Rows, &mut claim_all).map_err(|error| (0, error.into()))? {
             let mut next_rows = vec![0; batches.len()];
             for at in rows {
                 let row = next_rows[at];

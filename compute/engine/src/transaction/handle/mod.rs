@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, Origin, Reservation,
-    RowLockMode, SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, KeyClaim, NewChange, Origin, ProbedLocks,
+    Reservation, RowLockMode, SavepointId, TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -486,7 +486,7 @@ impl Transaction for EngineTransaction {
         Ok(())
     }
 
-    fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
+    fn keep_locks_if(&self, kind: ProbedLocks, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
         // The probe may compute an index expression, whose function can set savepoints of its own.
         let mark = self.shared.state.lock().locks.mark();
         let under_earlier_locks = self.dependencies.under_locks();
@@ -494,7 +494,7 @@ impl Transaction for EngineTransaction {
         let mut state = self.shared.state.lock();
         if !matches!(keeps, Ok(true)) && !state.finished {
             self.end_exception_since(under_earlier_locks);
-            state.locks.return_to(&self.engine.locks, &mark, self.handover());
+            state.locks.undo_probe(&self.engine.locks, &mark, kind, self.handover());
         }
         state.locks.forget(&mark);
         keeps

@@ -5,7 +5,9 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 
 use alluvium_base::error::SqlState;
-use alluvium_base::store::{IsolationLevel, KeyClaim, RowLockMode, StatementOutcome, WaitPolicy};
+use alluvium_base::store::{
+    IsolationLevel, KeyClaim, ProbedLocks, RowLockMode, StatementOutcome, TableLockMode, WaitPolicy,
+};
 use alluvium_base::testing::Sequential;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
@@ -28,7 +30,8 @@ fn claim(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) -> bool {
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
     // As the executor does: all at once if that takes no wait, and otherwise one by one.
     let is_free = |key: &&[u8]| transaction.claim_key(tree, key, WaitPolicy::Block).expect("claim") == KeyClaim::Free;
-    transaction.keep_locks_if(&mut || transaction.claim_absent(tree, &keys)).expect("claim") || keys.iter().all(is_free)
+    transaction.keep_locks_if(ProbedLocks::Rows, &mut || transaction.claim_absent(tree, &keys)).expect("claim")
+        || keys.iter().all(is_free)
 }
 
 fn put_all(transaction: &Sequential, tree: TreeId, keys: &BTreeSet<u64>) {
@@ -142,6 +145,40 @@ fn a_claim_waits_only_for_writers_also_when_their_locks_are_on_disk() {
         holder.lock_key(tree, &key(10 + number)).expect("free");
     }
     assert_eq!([1, 2, 3, 10].map(is_busy), [false, true, false, true]);
+}
+
+#[test]
+fn a_probe_gives_back_only_the_locks_of_its_kind() {
+    const TABLE: u64 = 7;
+    let world = World::new(256);
+    let tree = world.tree();
+    let writer = world.begin();
+    put_all(&writer, tree, &BTreeSet::from([1]));
+    world.commit(&writer).expect("commit");
+    // Whether another transaction can then lock the row against deletion, the row against updates, and the table.
+    let cases = [
+        (ProbedLocks::Rows, [true, true, false]),
+        (ProbedLocks::Deletions, [true, false, false]),
+        (ProbedLocks::Tables, [false, false, true]),
+    ];
+    for (kind, expected) in cases {
+        let holder = world.begin();
+        let mut probe = || {
+            holder.lock_table(TABLE, TableLockMode::RowExclusive, WaitPolicy::Block)?;
+            holder.lock_row(tree, &key(1), RowLockMode::Delete, WaitPolicy::Block).map(|_| false)
+        };
+        assert_eq!(holder.keep_locks_if(kind, &mut probe), Ok(false));
+        let other = world.begin();
+        let locks_row = |mode| other.lock_row(tree, &key(1), mode, WaitPolicy::Error).is_ok();
+        let locks_table = other.lock_table(TABLE, TableLockMode::Share, WaitPolicy::Skip) == Ok(true);
+        assert_eq!(
+            [locks_row(RowLockMode::KeyShare), locks_row(RowLockMode::Share), locks_table],
+            expected,
+            "{kind:?}"
+        );
+        other.rollback();
+        holder.rollback();
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! before that, because PostgreSQL takes the keys of a row in the order of its indexes.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyClaim, LockedRow, RowLockMode, WaitPolicy};
+use alluvium_base::store::{KeyClaim, LockedRow, ProbedLocks, RowLockMode, WaitPolicy};
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
@@ -47,7 +47,7 @@ impl Arbiters<'_> {
                 break;
             }
             let mut waited = KeyClaim::Free;
-            statement.keep_locks_if(&mut || {
+            statement.keep_locks_if(ProbedLocks::Rows, &mut || {
                 waited = self.access.claim(statement, unique, &key, WaitPolicy::Block)?;
                 Ok(false)
             })?;
@@ -80,7 +80,7 @@ impl Arbiters<'_> {
     fn are_free(&self) -> Result<bool> {
         let statement = self.cx.statement();
         let mut are_free = true;
-        statement.keep_locks_if(&mut || {
+        statement.keep_locks_if(ProbedLocks::Rows, &mut || {
             for &unique in self.keys {
                 if let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? {
                     are_free &= self.access.claim(statement, unique, &key, WaitPolicy::Skip)? == KeyClaim::Free;
@@ -98,7 +98,7 @@ impl Arbiters<'_> {
         loop {
             self.cx.poll()?;
             let mut outcome = Search::Free;
-            statement.keep_locks_if(&mut || {
+            statement.keep_locks_if(ProbedLocks::Rows, &mut || {
                 outcome = self.search(exclusions)?;
                 Ok(matches!(outcome, Search::Free))
             })?;
@@ -108,7 +108,7 @@ impl Arbiters<'_> {
                 Search::BusyKey(unique, key) => {
                     let claim = || self.access.claim(statement, unique, &key, WaitPolicy::Block);
                     let mut waited = KeyClaim::Free;
-                    statement.keep_locks_if(&mut || {
+                    statement.keep_locks_if(ProbedLocks::Rows, &mut || {
                         waited = claim()?;
                         Ok(false)
                     })?;

@@ -1,9 +1,10 @@
 //! MERGE.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{ProbedLocks, RowLockMode};
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
-use alluvium_types::functions::{member_locator_of, split_member_locator};
+use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
 
 use super::modify::{Changes, Command};
@@ -177,23 +178,18 @@ impl MergeCode {
         if self.clauses.iter().any(assigns_key) {
             return writer.lock(&self.decoders, row, Intent::Delete, cx);
         }
-        let locator = row[self.decoders.len()].clone();
-        // The probe may give back every lock that it takes. That of the row's table is taken only once, so it must come before.
-        if let Some(members) = writer.members() {
-            members.open(split_member_locator(&locator)?.0, cx)?;
-        }
-        let mut kept = None;
-        cx.statement().keep_locks_if(&mut || {
-            let state = writer.lock(&self.decoders, row, Intent::Delete, cx)?;
-            kept = Some(state).filter(|state| !matches!(state, TargetState::Updated(_)));
-            Ok(kept.is_some())
+        let mut state = TargetState::Deleted;
+        cx.statement().keep_locks_if(ProbedLocks::Deletions, &mut || {
+            state = writer.lock(&self.decoders, row, Intent::Delete, cx)?;
+            Ok(!matches!(state, TargetState::Updated(_)))
         })?;
-        if let Some(state) = kept {
-            return Ok(state);
+        // With BEFORE triggers the row is locked in another mode, which keeps its strength, as in PostgreSQL.
+        if let TargetState::Updated(target) = &mut state
+            && target.lock == RowLockMode::Delete
+        {
+            target.lock = RowLockMode::NoKeyUpdate;
         }
-        // A row is followed from the version that the statement has read.
-        row[self.decoders.len()] = locator;
-        writer.lock(&self.decoders, row, Intent::Reconsider, cx)
+        Ok(state)
     }
 
     /// Locks the row of the table that `row` matches and brings its columns up to date.

@@ -5,7 +5,7 @@
 //! and take it again.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyClaim, RowLockMode, Statement, WaitPolicy};
+use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Statement, WaitPolicy};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
@@ -87,7 +87,7 @@ impl TableAccess {
             // PostgreSQL searches anew after it has waited for a writer. If it has waited for a mere lock, a change of the row is a conflict.
             let must_keep_key = !statement.options().isolation.is_by_statement()
                 && statement.wait_for_writer(self.table.tree, row_key, WaitPolicy::Skip)?;
-            let still_has_key = statement.keep_locks_if(&mut || {
+            let still_has_key = statement.keep_locks_if(ProbedLocks::Rows, &mut || {
                 statement.lock_name(self.table.tree, row_key, mode, WaitPolicy::Block)?;
                 let Some(now) = statement.get_latest(tree, key)? else { return Ok(false) };
                 Ok(self.row_key_of(unique, key, &now)? == row_key)

@@ -12,7 +12,9 @@ mod reservation;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyClaim, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
+use alluvium_base::store::{
+    Direction, KeyClaim, KeyRange, ProbedLocks, RowLockMode, Statement, StatementMode, WaitPolicy,
+};
 use alluvium_base::usage::{Counter, Meter};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
@@ -303,7 +305,7 @@ impl Exclusion {
         let statement = context.statement;
         let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(()) };
         let reserve = || self.index.reserve_excluded(&values, statement, context.eval, WaitPolicy::Block);
-        statement.keep_locks_if(&mut || reserve().map(|_| false))?;
+        statement.keep_locks_if(ProbedLocks::Rows, &mut || reserve().map(|_| false))?;
         if let Some(key) = self.find_newest(context, &values)? {
             statement.wait_for_writer(context.table.tree, &key, WaitPolicy::Block)?;
         }

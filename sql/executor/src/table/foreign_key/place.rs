@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, RowLockMode, Statement, Transaction, WaitPolicy};
+use alluvium_base::store::{KeyBatch, ProbedLocks, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
@@ -104,7 +104,7 @@ impl Place<'_> {
         while let Some(entry) = transaction.get_latest(self.tree(), &self.key)? {
             let row_key = self.table.row_key_of(self.unique, &self.key, &entry)?;
             let mut is_replaced = false;
-            let is_locked = transaction.keep_locks_if(&mut || {
+            let is_locked = transaction.keep_locks_if(ProbedLocks::Rows, &mut || {
                 if !transaction.lock_referenced(rows, row_key, WaitPolicy::Skip)? {
                     awaited_origin = awaited_origin.or(origin_at(row_key)?);
                     self.wait_for_row(transaction, row_key)?;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
+use alluvium_base::store::{Direction, KeyRange, ProbedLocks, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Oid, Table};
 
 use crate::runner::Runner;
@@ -14,12 +14,14 @@ use crate::runner::Runner;
 pub(super) fn renew_trees_if_empty(runner: &Runner, table: Oid) -> Result<bool> {
     // The first look holds up no writer. Its locks are released, because another copy into the table may have to lock out readers.
     let mut seems_empty = false;
-    runner.transaction.keep_locks_if(&mut || {
+    runner.transaction.keep_locks_if(ProbedLocks::Tables, &mut || {
         seems_empty = is_empty_under(runner, table, TableLockMode::AccessShare)?;
         Ok(false)
     })?;
     if !seems_empty
-        || !runner.transaction.keep_locks_if(&mut || is_empty_under(runner, table, TableLockMode::Exclusive))?
+        || !runner
+            .transaction
+            .keep_locks_if(ProbedLocks::Tables, &mut || is_empty_under(runner, table, TableLockMode::Exclusive))?
     {
         return Ok(false);
     }

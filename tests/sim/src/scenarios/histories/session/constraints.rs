@@ -4,7 +4,7 @@
 //! an INSERT that is not durable yet. Parents are never deleted.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyClaim, RowLockMode, Store, TableLockMode, WaitPolicy};
+use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Store, TableLockMode, WaitPolicy};
 use alluvium_history::Operation;
 
 use super::lists::row;
@@ -64,7 +64,11 @@ impl Running<'_, '_> {
         self.operations.push(Operation::Lock);
         let tree = self.run.tree();
         // A batch of rows claims its keys at once, and one by one only if it must wait or has a duplicate.
-        if self.percent(50) && self.transaction.keep_locks_if(&mut || self.transaction.claim_absent(tree, &[&row]))? {
+        if self.percent(50)
+            && self
+                .transaction
+                .keep_locks_if(ProbedLocks::Rows, &mut || self.transaction.claim_absent(tree, &[&row]))?
+        {
             return Ok(());
         }
         let claim = self.transaction.claim_key(tree, &row, WaitPolicy::Block)?;
@@ -84,7 +88,7 @@ impl Running<'_, '_> {
     /// Claims a key for ON CONFLICT DO NOTHING. If a row has the key, this holds nothing and returns false.
     fn claim_or_skip(&mut self, number: u64) -> Result<bool> {
         let statement = self.transaction.statement()?;
-        statement.keep_locks_if(&mut || {
+        statement.keep_locks_if(ProbedLocks::Rows, &mut || {
             statement.claim_key(self.run.tree(), &row(number, 0), WaitPolicy::Block)?;
             let found = self.check(number)?;
             self.count(found.is_undurable, |counts| &mut counts.undurable_conflicts_skipped);
