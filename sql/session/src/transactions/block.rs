@@ -331,17 +331,28 @@ impl Session {
             let written = receipt.write(&runner.transaction);
             written.inspect_err(|_| self.abort_transaction())?;
         }
-        // Deferring a check makes a transaction heavy.
-        let has_checks = self.context.is_heavy() && !self.context.deferred().is_empty();
-        if !has_checks && !self.has_temporary_objects() {
+        self.finish_deferred_work().inspect_err(|_| self.abort_transaction())?;
+        if !self.has_temporary_objects() {
             return Ok(());
         }
-        let checked =
-            if has_checks { self.block.runner().expect("checked above").check_deferred(None) } else { Ok(()) };
-        checked
-            .and_then(|()| self.run_on_commit())
-            .and_then(|()| self.settle_temporary_indexes())
-            .inspect_err(|_| self.abort_transaction())
+        self.run_on_commit().and_then(|()| self.settle_temporary_indexes()).inspect_err(|_| self.abort_transaction())
+    }
+
+    /// Runs the deferred events, and reads the cursors that outlive the transaction to their ends. No statement of the user runs afterwards.
+    fn finish_deferred_work(&self) -> Result<()> {
+        let runner = self.block.runner().expect("a transaction is open");
+        // Deferring a check makes a transaction heavy.
+        let has_checks = || self.context.is_heavy() && !self.context.deferred().is_empty();
+        // A trigger may open a cursor, and a function in a cursor's query may defer further events.
+        loop {
+            if has_checks() {
+                runner.check_deferred(None)?;
+            }
+            self.context.cursors.hold(|cursor| cursor.hold || cursor.is_pinned())?;
+            if !has_checks() {
+                return Ok(());
+            }
+        }
     }
 
     /// The modes that AND CHAIN hands on. The settings know them of a failed transaction too.
@@ -369,10 +380,6 @@ impl Session {
 
     fn commit_open(&mut self, open: Open) -> Result<()> {
         // Portals and cursors read at the transaction's snapshots.
-        if let Err(error) = self.context.cursors.hold(|cursor| cursor.hold || cursor.is_pinned()) {
-            self.roll_back_open(Some(open));
-            return Err(error);
-        }
         self.end_portals();
         self.context.close_large_objects();
         let announcing = match self.context.begin_announcing() {
