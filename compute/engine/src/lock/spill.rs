@@ -113,6 +113,12 @@ impl SpilledLocks {
         self.parts.last().map_or(0, |part| part.positions.end)
     }
 
+    /// Whether they include a mode of a row's lock. A run that cannot be read may have it.
+    pub(crate) fn may_hold(&self, name: LockName, mode: LockModes) -> bool {
+        let has_mode = |part: &Part| part.run.modes(name, part.positions.end).map(|held| held.contains(mode));
+        self.parts.iter().any(|part| has_mode(part).unwrap_or(true))
+    }
+
     /// Moves the owner's next grants of row locks out of the lock table. After an error they are all still there.
     pub(crate) fn take_over(&mut self, table: &LockTable, grants: &[Grant]) -> Result<()> {
         self.merge()?;

@@ -483,19 +483,21 @@ fn a_cycle_through_an_edge_that_a_grant_has_made_is_found() {
 }
 
 #[test]
-fn the_record_of_key_updates_forgets_the_oldest_commits_first() {
+fn the_record_of_key_updates_forgets_the_oldest_commits_on_the_safe_side() {
     const COMMITS: u64 = 200_000;
-    let name = |commit: u64| LockName::row(TreeId(PageNo(1)), &commit.to_be_bytes());
+    let name = |tree: u64, commit: u64| LockName::row(TreeId(PageNo(tree)), &commit.to_be_bytes());
     let updates = KeyUpdates::new();
     for commit in 1..=COMMITS {
-        updates.publish(&[name(commit)], Lsn(commit), || Lsn::ZERO);
+        updates.publish(&[name(1, commit)], Lsn(commit), || Lsn::ZERO);
     }
     let positions = Positions::new(Lsn(COMMITS));
-    let is_known = |commit, snapshot| {
-        updates.has_since(name(commit), Lsn(snapshot)).if_visible(&positions).expect("it is visible")
-    };
-    assert!(!is_known(COMMITS, COMMITS), "a snapshot that shows the commit has missed no update");
-    assert!((COMMITS - 50_000..=COMMITS).all(|commit| is_known(commit, commit - 1)));
-    let known = (1..=COMMITS).filter(|commit| is_known(*commit, 0)).count();
-    assert!(known <= 2 * 65_536, "{known} rows are known");
+    let has_since = |row, snapshot| updates.has_since(row, Lsn(snapshot)).if_visible(&positions).expect("visible");
+    assert!(!has_since(name(1, COMMITS), COMMITS), "a snapshot that shows the commit has missed no update");
+    assert!((1..=COMMITS).all(|commit| has_since(name(1, commit), commit - 1)), "no update is denied");
+    let untouched = name(1, 0);
+    assert!(!has_since(untouched, COMMITS - 50_000), "the answer for a recent snapshot is exact");
+    assert!(has_since(untouched, COMMITS - 2 * 65_536), "older commits are forgotten");
+    assert!(!has_since(name(2, 1), 0), "other tables are not affected");
+    updates.publish_unlisted(&[TreeId(PageNo(2))], Lsn(COMMITS));
+    assert!(has_since(name(2, 1), COMMITS - 1) && !has_since(name(2, 1), COMMITS));
 }

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{ProbedLocks, RowLockMode, SavepointId, TableLockMode};
+use alluvium_storage::{Lsn, TreeId};
 use smallvec::SmallVec;
 
 use super::overlay::reservations::Reservations;
@@ -31,6 +32,8 @@ pub(super) struct Locks {
     has_exclusive_row: bool,
     /// The rows that were updated under that mode, at most [`ROW_LOCKS`] of them. See [`crate::lock::KeyUpdates`].
     key_updates: Vec<LockName>,
+    /// The tables with further such rows. A rollback to a savepoint leaves them here, which is on the safe side.
+    unlisted_key_updates: Vec<TreeId>,
     advisory: Vec<Grant>,
     reservations: Option<Box<Reservations>>,
     tables: TableLocks,
@@ -57,6 +60,7 @@ impl Locks {
             rows: Vec::new(),
             has_exclusive_row: false,
             key_updates: Vec::new(),
+            unlisted_key_updates: Vec::new(),
             advisory: Vec::new(),
             reservations: None,
             tables: TableLocks::new(),
@@ -74,19 +78,27 @@ impl Locks {
 
     /// Notes the update of a row, if the row is locked in the strongest mode.
     #[inline]
-    pub fn note_update(&mut self, table: &LockTable, name: impl FnOnce() -> LockName) {
-        if !self.has_exclusive_row || self.key_updates.len() >= ROW_LOCKS {
+    pub fn note_update(&mut self, table: &LockTable, tree: TreeId, key: &[u8]) {
+        if !self.has_exclusive_row || self.unlisted_key_updates.contains(&tree) {
             return;
         }
-        let name = name();
-        if table.modes_of(self.owner, name).contains(EXCLUSIVE_ROW) {
+        let name = LockName::row(tree, key);
+        let is_exclusive = table.modes_of(self.owner, name).contains(EXCLUSIVE_ROW)
+            || self.spilled.as_ref().is_some_and(|spilled| spilled.may_hold(name, EXCLUSIVE_ROW));
+        if !is_exclusive || self.key_updates.last() == Some(&name) {
+            return;
+        }
+        if self.key_updates.len() < ROW_LOCKS {
             self.key_updates.push(name);
+        } else {
+            self.unlisted_key_updates.push(tree);
         }
     }
 
-    /// The rows that [`Locks::note_update`] has noted.
-    pub fn key_updates(&self) -> &[LockName] {
-        &self.key_updates
+    /// Publishes the updates that [`Locks::note_update`] has noted, as those of a commit.
+    pub fn publish_key_updates(&self, engine: &Engine, commit: Lsn) {
+        engine.key_updates.publish(&self.key_updates, commit, || engine.cache.oldest_snapshot());
+        engine.key_updates.publish_unlisted(&self.unlisted_key_updates, commit);
     }
 
     /// Gives back [`LockModes::WRITE`] of a row's lock. A lock that has moved to disk keeps that mode, which may cost a needless wait.

@@ -475,7 +475,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn note_update(&self, tree: TreeId, key: &[u8]) {
-        self.shared.state.lock().locks.note_update(&self.engine.locks, || LockName::row(tree, key));
+        self.shared.state.lock().locks.note_update(&self.engine.locks, tree, key);
     }
 
     fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()> {

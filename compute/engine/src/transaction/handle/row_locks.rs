@@ -130,7 +130,7 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// Whether a commit since `snapshot` has updated the row at a key under the strongest lock.
+    /// Whether a commit since `snapshot` may have updated the row at a key under the strongest lock.
     pub(super) fn has_key_update_since(&self, tree: TreeId, key: &[u8], snapshot: Lsn) -> bool {
         self.dependencies.accept(self.engine.key_updates.has_since(LockName::row(tree, key), snapshot))
     }
@@ -304,7 +304,7 @@ impl EngineTransaction {
     pub(super) fn publish_changes_of_keys(&self, state: &mut State, committed: Option<Lsn>) {
         let Some(lsn) = committed else { return };
         let engine = &self.engine;
-        engine.key_updates.publish(state.locks.key_updates(), lsn, || engine.cache.oldest_snapshot());
+        state.locks.publish_key_updates(engine, lsn);
         if !state.moves.is_empty() {
             let space = || engine.spilling.new_space();
             engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, engine.cache.oldest_snapshot(), space);
