@@ -29,7 +29,7 @@ impl LockTable {
         Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
     }
 
-    /// [`LockTable::lock`] with [`WaitPolicy::Block`], for a wait that also ends with the error of `recheck`.
+    /// [`LockTable::lock`] with [`WaitPolicy::Block`], for a wait that `recheck` may end.
     pub(crate) fn lock_rechecking(
         &self,
         owner: OwnerId,
@@ -39,7 +39,7 @@ impl LockTable {
         recheck: Recheck<'_>,
     ) -> Result<Observed<Acquired>> {
         let acquired = self.acquire_rechecking(owner, name, modes, WaitPolicy::Block, interrupt, Some(recheck))?;
-        Ok(self.observe_grant(acquired, true, name, modes))
+        Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
     }
 
     /// Takes one mode of a table's lock on the fast path. If the result is false, the caller must use [`LockTable::lock`].

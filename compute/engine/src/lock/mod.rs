@@ -11,7 +11,8 @@
 //! - **Sessions** own advisory locks beside their transactions; the two never wait for each other.
 //! - **Deadlocks** are looked for by the waiter, once, shortly after it began to wait. A cycle is confirmed with every
 //!   shard locked, so there are no false deadlocks. After that, waiting costs nothing.
-//! - **A waiter may give up** when the lock passes to another: a REPEATABLE READ writer has failed once the holder has committed.
+//! - **A waiter may give up** when the lock passes to another: a REPEATABLE READ writer has failed once the holder has committed,
+//!   and no transaction waits for the holders of a row that has replaced the one it wanted.
 //! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
 //! - **A wait blocks its thread**, after the runtime has moved its other tasks to another one.
@@ -43,7 +44,7 @@ pub(crate) use key_updates::KeyUpdates;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;
-pub(crate) use table::{Acquired, LockTable, Recheck};
+pub(crate) use table::{Acquired, LockTable, Recheck, RecheckAfter};
 pub(crate) use writer_gate::WriterGate;
 
 /// A request that gave its owner a lock, or a further mode of one.

@@ -25,7 +25,7 @@ impl LockModes {
     /// The claim of a unique key. It waits for writers and for other claims, and keeps out only claims.
     pub(crate) const CLAIM: LockModes = LockModes(1 << 9);
     /// The modes that are no table's.
-    const OF_WRITERS: LockModes = Self::WRITE.union(Self::CLAIM);
+    pub(super) const OF_WRITERS: LockModes = Self::WRITE.union(Self::CLAIM);
 
     /// The set of one mode.
     pub(crate) const fn of(mode: TableLockMode) -> Self {

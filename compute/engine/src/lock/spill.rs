@@ -171,6 +171,8 @@ impl SpilledLocks {
             for name in names {
                 match table.spilled.holders(name, |holder| holder == self.owner) {
                     Ok(kept) => table.change(&mut shard, name, |lock| {
+                        // A stand-in does not show all modes of its holder.
+                        lock.tell_of_replacement();
                         // The last waiter cannot have left: the shard is still locked.
                         lock.weaken(stand_in, LockModes::NONE);
                         for (_, held) in kept {

@@ -80,8 +80,9 @@ pub(super) struct Waiter {
     pub(super) kind: WaitKind,
     pub(super) granted: Mutex<bool>,
     wake: Condvar,
-    /// Whether its [`Recheck`] is due, if it has one.
-    recheck: Option<AtomicBool>,
+    /// The occasion of its [`Recheck`], if it has one.
+    recheck_after: Option<RecheckAfter>,
+    is_recheck_due: AtomicBool,
 }
 
 /// The times at which a waiter has something to do.
@@ -109,8 +110,22 @@ impl Deadlines {
     }
 }
 
-/// A test that ends a wait with its error. The waiter makes it whenever the lock has passed to another waiter, and keeps its place meanwhile.
-pub(crate) type Recheck<'a> = &'a dyn Fn() -> Result<()>;
+/// A test that may end a wait. The waiter keeps its place while it makes the test.
+#[derive(Clone, Copy)]
+pub(crate) struct Recheck<'a> {
+    pub(crate) after: RecheckAfter,
+    /// An error ends the wait with that error, and false ends it with [`Acquired::Skipped`].
+    pub(crate) is_wanted: &'a dyn Fn() -> Result<bool>,
+}
+
+/// The occasions for a [`Recheck`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecheckAfter {
+    /// The lock has passed to another waiter.
+    Handover,
+    /// A holder has gone that may have put another row at the key. The updates of a hot row wake no such waiter.
+    Replacement,
+}
 
 /// The ways to wait for a lock.
 pub(super) enum WaitKind {
@@ -124,20 +139,26 @@ pub(super) enum WaitKind {
 
 impl Waiter {
     fn new(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Arc<Self> {
-        Arc::new(Self { owner, modes, kind, granted: Mutex::new(false), wake: Condvar::new(), recheck: None })
+        Arc::new(Self::without_recheck(owner, modes, kind))
     }
 
-    /// A waiter in the queue. Its first recheck is due at once, because the lock may have changed hands just before the request.
-    fn queued(owner: OwnerId, modes: LockModes, has_recheck: bool) -> Arc<Self> {
-        let recheck = has_recheck.then(|| AtomicBool::new(true));
-        Arc::new(Self {
+    fn without_recheck(owner: OwnerId, modes: LockModes, kind: WaitKind) -> Self {
+        let is_recheck_due = AtomicBool::new(false);
+        Self {
             owner,
             modes,
-            kind: WaitKind::Queued,
+            kind,
             granted: Mutex::new(false),
             wake: Condvar::new(),
-            recheck,
-        })
+            recheck_after: None,
+            is_recheck_due,
+        }
+    }
+
+    /// A waiter in the queue. A recheck after a handover is due at once, because the lock may have changed hands just before the request.
+    fn queued(owner: OwnerId, modes: LockModes, recheck_after: Option<RecheckAfter>) -> Arc<Self> {
+        let is_recheck_due = AtomicBool::new(recheck_after == Some(RecheckAfter::Handover));
+        Arc::new(Self { recheck_after, is_recheck_due, ..Self::without_recheck(owner, modes, WaitKind::Queued) })
     }
 
     /// Whether a later request must wait behind it.
@@ -145,18 +166,14 @@ impl Waiter {
         self.modes.conflicts_with(modes) && !matches!(self.kind, WaitKind::ForHolders(_))
     }
 
-    /// Tells the waiter that the lock has passed to another.
-    fn pass_over(&self) {
-        if let Some(is_due) = &self.recheck {
-            is_due.store(true, Ordering::Release);
+    /// Makes its recheck due, if that is meant for this occasion.
+    fn tell_of(&self, occasion: RecheckAfter) {
+        if self.recheck_after == Some(occasion) {
+            self.is_recheck_due.store(true, Ordering::Release);
             // The mutex orders the notification after the waiter's look at the flag.
             let _ordered = self.granted.lock();
             self.wake.notify_one();
         }
-    }
-
-    fn is_recheck_due(&self) -> bool {
-        self.recheck.as_ref().is_some_and(|is_due| is_due.load(Ordering::Acquire))
     }
 
     fn grant(&self) {
@@ -240,6 +257,11 @@ impl Lock {
         }
     }
 
+    /// Tells the waiters that a holder may have put another row at the key.
+    pub(super) fn tell_of_replacement(&self) {
+        self.queue.iter().flat_map(|queue| queue.iter()).for_each(|waiter| waiter.tell_of(RecheckAfter::Replacement));
+    }
+
     /// Whether it is held or awaited in a mode that conflicts with a weak one.
     fn is_strong(&self) -> bool {
         let awaited = self.queue.iter().flat_map(|queue| queue.iter()).map(|waiter| waiter.modes);
@@ -278,7 +300,7 @@ impl Lock {
             !is_over
         });
         if queue.len() < waiters_before {
-            queue.iter().for_each(|waiter| waiter.pass_over());
+            queue.iter().for_each(|waiter| waiter.tell_of(RecheckAfter::Handover));
         }
         if queue.is_empty() {
             self.holders.retain(|(holder, _)| !holder.is_stand_in());
@@ -302,7 +324,7 @@ pub(crate) enum Acquired {
     Already,
     /// The owner held it already, but only in these modes.
     Raised(LockModes),
-    /// Held by another, and [`WaitPolicy::Skip`].
+    /// Held by another, and [`WaitPolicy::Skip`] or a [`Recheck`] has ended the request.
     Skipped,
 }
 
@@ -391,7 +413,7 @@ impl LockTable {
             for (stand_in, held) in spilled {
                 lock.hold(stand_in, held);
             }
-            let waiter = Waiter::queued(owner, modes, recheck.is_some());
+            let waiter = Waiter::queued(owner, modes, recheck.map(|recheck| recheck.after));
             let queue = lock.queue.get_or_insert_with(Box::default);
             if lock.holders.iter().any(|(holder, _)| holder.is_same_session(owner)) {
                 queue.push_front(waiter.clone());
@@ -405,13 +427,12 @@ impl LockTable {
         self.waited.fetch_add(1, Ordering::Relaxed);
         let mut deadlines = Deadlines::new(&waiter, interrupt);
         while !blocking(|| self.wait(name, &waiter, interrupt, &mut deadlines))? {
-            let (is_due, recheck) = waiter.recheck.as_ref().zip(recheck).expect("only a recheck interrupts a wait");
+            let recheck = recheck.expect("only a recheck interrupts a wait");
             // This reads the flag, so that a handover which sets it now is either seen by the recheck or leaves it set.
-            is_due.swap(false, Ordering::AcqRel);
-            if let Err(error) = recheck()
-                && self.leave_queue(name, &waiter)
-            {
-                return Err(error);
+            waiter.is_recheck_due.swap(false, Ordering::AcqRel);
+            let is_wanted = (recheck.is_wanted)();
+            if !matches!(is_wanted, Ok(true)) && self.leave_queue(name, &waiter) {
+                return is_wanted.map(|_| Acquired::Skipped);
             }
         }
         Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
@@ -569,7 +590,7 @@ impl LockTable {
     ) -> Result<bool> {
         while !self.poll(name, waiter, interrupt, deadlines)? {
             let mut granted = waiter.granted.lock();
-            if waiter.is_recheck_due() {
+            if waiter.is_recheck_due.load(Ordering::Acquire) {
                 return Ok(*granted);
             }
             if !*granted && interrupt.check().is_ok() {
@@ -630,7 +651,13 @@ impl LockTable {
 
     /// Leaves `owner` only these modes of a lock, and wakes the waiters that can now be granted theirs.
     pub(super) fn weaken(&self, owner: OwnerId, name: LockName, to: LockModes) {
-        self.change(&mut self.shard(name).lock(), name, |lock| lock.weaken(owner, to));
+        self.change(&mut self.shard(name).lock(), name, |lock| {
+            // The old row was removed by a write, and the new one has claimed the key.
+            if lock.queue.is_some() && lock.held_by(owner).contains(LockModes::OF_WRITERS) {
+                lock.tell_of_replacement();
+            }
+            lock.weaken(owner, to);
+        });
     }
 
     /// Gives back some modes of a lock.

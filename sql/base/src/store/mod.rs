@@ -352,7 +352,8 @@ pub trait Transaction: Statements + Send + Sync {
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
     /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once the lock is held.
     /// Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at its key, or
-    /// [updated its keys](Statement::has_key_update). False only with [`WaitPolicy::Skip`].
+    /// [updated its keys](Statement::has_key_update). False with [`WaitPolicy::Skip`] if the row is locked, and after a wait that has
+    /// ended early because a commit has put another row at the key.
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
     /// Records for [`Statement::has_key_update`] that a locked row is updated.
     fn note_update(&self, tree: TreeId, key: &[u8]);

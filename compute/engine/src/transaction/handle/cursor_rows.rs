@@ -57,7 +57,7 @@ impl EngineTransaction {
                 Location::OtherTree => return Err(super::row_locks::moved_to_other_partition()),
                 Location::Replaced => return Ok(None),
             };
-            if self.acquire_row_if(tree, &present, mode, WaitPolicy::Block, || locate() == location)?.is_none() {
+            if self.acquire_row_if(tree, &present, mode, WaitPolicy::Block.into(), || locate() == location)?.is_none() {
                 continue;
             }
             let is_lost = location == Location::Unknown

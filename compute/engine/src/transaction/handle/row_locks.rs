@@ -1,5 +1,7 @@
 //! Row locks of a transaction, and the state of a row once its lock is held.
 
+use std::cell::Cell;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
 use alluvium_storage::row::RowVersion;
@@ -7,7 +9,7 @@ use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::{EngineTransaction, State, over};
-use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck};
+use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck, RecheckAfter};
 use crate::sequencer::Since;
 use crate::serializable::Span;
 use crate::transaction::moved_rows::Location;
@@ -20,6 +22,20 @@ pub(super) struct RowLocksMark {
     under_locks: Lsn,
 }
 
+/// The way in which a request waits for a row.
+#[derive(Clone, Copy)]
+pub(super) struct RowWait<'a> {
+    policy: WaitPolicy,
+    /// The test that a blocked request makes when its row may have been replaced. If the result is false, the request counts as skipped.
+    is_still_wanted: Option<&'a dyn Fn() -> Result<bool>>,
+}
+
+impl From<WaitPolicy> for RowWait<'_> {
+    fn from(policy: WaitPolicy) -> Self {
+        Self { policy, is_still_wanted: None }
+    }
+}
+
 impl EngineTransaction {
     /// Locks a row for a statement. `None`: `is_wanted` was false after the wait, and a new lock was released again.
     pub(super) fn lock_row_if(
@@ -28,7 +44,7 @@ impl EngineTransaction {
         tree: TreeId,
         key: &[u8],
         mode: RowLockMode,
-        wait: WaitPolicy,
+        wait: RowWait<'_>,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Option<LockedRow>> {
         // A referential action reads the newest rows, but REPEATABLE READ may change only those of the transaction's snapshot.
@@ -60,7 +76,7 @@ impl EngineTransaction {
                 true => self.locked_row(tree, key, snapshot, true).map(drop),
                 false => self.require_same_keys(tree, key, snapshot),
             };
-            Some(self.acquire_row_while(tree, key, mode, wait, &require_usable)?)
+            Some(self.acquire_row_while(tree, key, mode, wait.policy, &require_usable)?)
         };
         match is_granted {
             None => Ok(None),
@@ -81,14 +97,21 @@ impl EngineTransaction {
             return Ok(true);
         }
         let snapshot = self.transaction_snapshot()?.filter(|at| !self.engine.sequencer.attached_after(tree, *at));
-        let Some(snapshot) = snapshot else {
-            return self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait);
-        };
+        let Some(snapshot) = snapshot else { return self.lock_newest_referenced_row(tree, key, wait) };
         let require_usable = || self.require_same_keys(tree, key, snapshot);
         if !self.acquire_row_while(tree, key, RowLockMode::KeyShare, wait, &require_usable)? {
             return Ok(false);
         }
         require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true)
+    }
+
+    /// [`Transaction::lock_referenced`] where no snapshot has a say.
+    fn lock_newest_referenced_row(&self, tree: TreeId, key: &[u8], policy: WaitPolicy) -> Result<bool> {
+        let origin = || -> Result<Option<u32>> { Ok(self.get_latest(tree, key)?.and_then(|row| origin_of(&row))) };
+        let awaited = if policy == WaitPolicy::Block { origin()? } else { None };
+        let is_same_row = || Ok(origin()? == awaited);
+        let wait = RowWait { policy, is_still_wanted: Some(&is_same_row) };
+        Ok(self.acquire_row_if(tree, key, RowLockMode::KeyShare, wait, || true)? == Some(true))
     }
 
     /// Takes the lock of a row under REPEATABLE READ; false if it was skipped. A request that is bound to fail does not wait for the
@@ -99,20 +122,20 @@ impl EngineTransaction {
         key: &[u8],
         mode: RowLockMode,
         wait: WaitPolicy,
-        require_usable: Recheck<'_>,
+        require_usable: &dyn Fn() -> Result<()>,
     ) -> Result<bool> {
         let name = LockName::row(tree, key);
         let modes = LockModes::of_row(mode);
         if self.acquire(name, modes, WaitPolicy::Skip)? {
             return Ok(true);
         }
-        let recheck = || require_usable().inspect_err(|error| self.note_lock_failure(error));
-        recheck()?;
+        let is_wanted = || require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true);
+        is_wanted()?;
         if wait != WaitPolicy::Block {
             return self.acquire(name, modes, wait);
         }
-        let acquired = self.engine.locks.lock_rechecking(self.owner, name, modes, &self.shared.interrupt, &recheck)?;
-        self.keep_lock(name, modes, self.dependencies.accept(acquired))
+        let recheck = Recheck { after: RecheckAfter::Handover, is_wanted: &is_wanted };
+        self.keep_lock(name, modes, self.request_rechecking(name, modes, recheck)?)
     }
 
     /// 40001 if a commit since `snapshot` has deleted the row at a key, put another row there, or updated it under the strongest lock.
@@ -147,12 +170,17 @@ impl EngineTransaction {
         tree: TreeId,
         key: &[u8],
         mode: RowLockMode,
-        wait: WaitPolicy,
+        wait: RowWait<'_>,
         is_wanted: impl FnOnce() -> bool,
     ) -> Result<Option<bool>> {
         let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
         let under_earlier_locks = self.dependencies.under_locks();
-        let acquired = self.request_lock(name, modes, wait)?;
+        let acquired = match wait.is_still_wanted.filter(|_| wait.policy == WaitPolicy::Block) {
+            Some(is_wanted) => {
+                self.request_rechecking(name, modes, Recheck { after: RecheckAfter::Replacement, is_wanted })?
+            }
+            None => self.request_lock(name, modes, wait.policy)?,
+        };
         if acquired == Acquired::New && !is_wanted() {
             self.dependencies.end_exception(under_earlier_locks);
             self.release_new_lock(name, modes);
@@ -165,6 +193,12 @@ impl EngineTransaction {
     #[inline]
     pub(super) fn request_lock(&self, name: LockName, modes: LockModes, wait: WaitPolicy) -> Result<Acquired> {
         let acquired = self.engine.locks.lock(self.owner, name, modes, wait, &self.shared.interrupt)?;
+        Ok(self.dependencies.accept(acquired))
+    }
+
+    /// [`EngineTransaction::request_lock`] for a wait that `recheck` may end.
+    fn request_rechecking(&self, name: LockName, modes: LockModes, recheck: Recheck<'_>) -> Result<Acquired> {
+        let acquired = self.engine.locks.lock_rechecking(self.owner, name, modes, &self.shared.interrupt, recheck)?;
         Ok(self.dependencies.accept(acquired))
     }
 
@@ -210,17 +244,26 @@ impl EngineTransaction {
                 Location::Replaced => return Ok(LockedRow::Deleted),
             };
             let is_still_there = || locate() == location;
-            let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip, is_still_there)?;
+            let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip.into(), is_still_there)?;
             if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
                 // If the row has been deleted, the lock is that of a newer row with its key. The moves are asked for after the row
                 // has been read, because a row that has just moved away is missing, too.
-                if self.is_missing(tree, present, &location, origin, snapshot)?
-                    && self.engine.moved_rows.is_complete()
-                    && is_still_there()
-                {
+                let has_not_moved =
+                    || location != Location::Unknown && self.engine.moved_rows.is_complete() && is_still_there();
+                if self.is_missing(tree, present, &location, origin, snapshot)? && has_not_moved() {
                     return Ok(LockedRow::Deleted);
                 }
-                locked = self.lock_row_if(id, tree, present, mode, wait, is_still_there)?;
+                let is_deleted = Cell::new(false);
+                let is_still_wanted = || {
+                    is_deleted.set(lacks_origin(self.get_latest(tree, present)?, origin) && has_not_moved());
+                    Ok(!is_deleted.get() && is_still_there())
+                };
+                let rechecking = RowWait { policy: wait, is_still_wanted: Some(&is_still_wanted) };
+                locked = self.lock_row_if(id, tree, present, mode, rechecking, is_still_there)?;
+                // A request that waits is skipped only if the row has been deleted or has moved on.
+                if locked == Some(LockedRow::Skipped) {
+                    locked = is_deleted.get().then_some(LockedRow::Deleted);
+                }
             }
             match locked {
                 Some(locked) => break (location, locked),
@@ -268,7 +311,7 @@ impl EngineTransaction {
             Location::Moved(_) => self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?),
             _ => return Ok(false),
         };
-        Ok(row.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted))
+        Ok(lacks_origin(row, origin))
     }
 
     /// For a key that was written since a statement began: whether a commit had deleted the row that the statement has read, so that
@@ -282,7 +325,7 @@ impl EngineTransaction {
             }
         }
         let committed = self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?);
-        Ok(committed.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted))
+        Ok(lacks_origin(committed, origin))
     }
 
     /// The point to which [`EngineTransaction::release_deleted_row`] returns.
@@ -349,6 +392,11 @@ impl EngineTransaction {
         taken.iter().for_each(|(name, acquired)| state.locks.add(*name, modes, *acquired));
         state.locks.bound(&self.engine.locks, &self.engine.spilling)
     }
+}
+
+/// Whether a key has no row, or one of another origin.
+fn lacks_origin(row: Option<Bytes>, origin: u32) -> bool {
+    row.is_none_or(|row| LockedRow::Changed(row).of_origin(origin) == LockedRow::Deleted)
 }
 
 /// The origin of a table's row.

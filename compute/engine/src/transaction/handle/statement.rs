@@ -338,7 +338,7 @@ impl Statements for EngineTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        match self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds") {
+        match self.lock_row_if(id, tree, key, mode, wait.into(), || true)?.expect("the condition holds") {
             LockedRow::Changed(_) if !self.options.isolation.is_by_statement() => Err(concurrent("update")),
             locked => Ok(locked),
         }
@@ -353,7 +353,7 @@ impl Statements for EngineTransaction {
         wait: WaitPolicy,
     ) -> Result<bool> {
         let is_own = self.shared.state.lock().trees.own(tree).is_some();
-        Ok(is_own || self.acquire_row_if(tree, name, mode, wait, || true)? == Some(true))
+        Ok(is_own || self.acquire_row_if(tree, name, mode, wait.into(), || true)? == Some(true))
     }
 
     fn follow_row(
@@ -367,7 +367,7 @@ impl Statements for EngineTransaction {
     ) -> Result<LockedRow> {
         match self.options.isolation.is_by_statement() {
             true => self.lock_moving_row(id, tree, key, origin, mode, wait),
-            false => Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds")),
+            false => Ok(self.lock_row_if(id, tree, key, mode, wait.into(), || true)?.expect("the condition holds")),
         }
     }
 

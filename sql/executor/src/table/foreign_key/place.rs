@@ -105,14 +105,15 @@ impl Place<'_> {
             let row_key = self.table.row_key_of(self.unique, &self.key, &entry)?;
             let mut is_replaced = false;
             let is_locked = transaction.keep_locks_if(ProbedLocks::Rows, &mut || {
-                if !transaction.lock_referenced(rows, row_key, WaitPolicy::Skip)? {
+                let mut is_held = transaction.lock_referenced(rows, row_key, WaitPolicy::Skip)?;
+                if !is_held {
                     awaited_origin = awaited_origin.or(origin_at(row_key)?);
-                    self.wait_for_row(transaction, row_key)?;
+                    is_held = self.wait_for_row(transaction, row_key)?;
                 }
                 let Some(now) = transaction.get_latest(self.tree(), &self.key)? else { return Ok(false) };
                 let holder = self.table.row_key_of(self.unique, &self.key, &now)?;
                 is_replaced = awaited_origin.is_some() && origin_at(holder)? != awaited_origin;
-                Ok(holder == row_key && !is_replaced)
+                Ok(is_held && holder == row_key && !is_replaced)
             })?;
             if is_locked || is_replaced {
                 return Ok(is_locked);
@@ -122,18 +123,19 @@ impl Place<'_> {
         Ok(false)
     }
 
-    /// Waits for the lock of a row that another transaction holds. 40001 if that one moves the row to another partition.
-    fn wait_for_row(&self, transaction: &Arc<dyn Transaction>, row_key: &[u8]) -> Result<()> {
+    /// Waits for the lock of a row that another transaction holds, and returns whether it was granted. 40001 if that one moves the row
+    /// to another partition.
+    fn wait_for_row(&self, transaction: &Arc<dyn Transaction>, row_key: &[u8]) -> Result<bool> {
         let rows = self.table.tree();
         // Only a snapshot from before the wait can tell a move from a deletion.
         let may_move = self.table.table().is_partition() && transaction.options().isolation.is_by_statement();
         let before = may_move.then(|| transaction.begin_query()).transpose()?;
         let row = before.as_ref().map(|before| before.get(rows, row_key)).transpose()?.flatten();
-        transaction.lock_referenced(rows, row_key, WaitPolicy::Block)?;
+        let is_granted = transaction.lock_referenced(rows, row_key, WaitPolicy::Block)?;
         if let Some((before, row)) = before.as_ref().zip(row) {
             let mut key = Bytes::copy_from_slice(row_key);
             before.follow_row(rows, &mut key, version_of(&row)?.origin, RowLockMode::KeyShare, WaitPolicy::Skip)?;
         }
-        Ok(())
+        Ok(is_granted)
     }
 }
