@@ -228,7 +228,10 @@ impl RowBatch {
     #[cold]
     fn claim_row(&self, context: WriteContext<'_>, row: usize) -> Result<()> {
         context.statement.interrupt().check()?;
-        for (unique, tree, entries) in self.by_tree() {
+        let mut trees: Vec<_> = self.by_tree().collect();
+        // An index that is still being built has no place in the order, and is the newest.
+        trees.sort_by_key(|(unique, ..)| self.access.unique_keys().take_while(|earlier| earlier != unique).count());
+        for (unique, tree, entries) in trees {
             // A tree with exclusive entries has one entry for each row.
             let Some(entry) = entries.entries.get(row).filter(|entry| entry.exclusive) else { continue };
             let key = &self.bytes[entry.key.clone()];

@@ -42,6 +42,7 @@ mod write_context;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use access::AwaitedKey;
 pub use access::{Located, TableAccess, UniqueKey, Written, WrittenKey};
 pub use batch::RowBatch;
 pub(crate) use built_in_calls::BuiltInCalls;

@@ -1,7 +1,7 @@
 //! [`Arbiters`]: the search of ON CONFLICT for a row that a proposed one conflicts with.
 //!
 //! As in PostgreSQL, the search holds nothing while it waits, and begins again afterwards. If it finds no conflict, the keys of all
-//! arbiters stay claimed, so that the insertion meets none either. The table's other unique keys that precede an arbiter are awaited
+//! arbiters stay claimed, so that the insertion meets none either. The table's other keys that precede an arbiter are awaited
 //! before that, because PostgreSQL takes the keys of a row in the order of its indexes.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -12,13 +12,15 @@ use bytes::Bytes;
 use super::recheck::concurrent_update;
 use crate::Context;
 use crate::row_writer::TargetRow;
-use crate::table::{Exclusion, RunContext, TableAccess, UniqueKey, version_of};
+use crate::table::{AwaitedKey, Exclusion, RunContext, TableAccess, UniqueKey, version_of};
 
-/// The unique keys of ON CONFLICT, for one proposed row.
+/// The unique keys and exclusion constraints of ON CONFLICT, for one proposed row.
 pub(super) struct Arbiters<'a> {
     /// The table that would store the row.
     pub(super) access: &'a TableAccess,
     pub(super) keys: &'a [UniqueKey],
+    /// DO UPDATE has none.
+    pub(super) exclusions: &'a [Exclusion],
     /// The row as that table would store it.
     pub(super) row: &'a [Datum],
     pub(super) cx: &'a Context,
@@ -39,19 +41,14 @@ impl Arbiters<'_> {
     /// Waits for the writers of the row's keys that precede an arbiter, if the row is going to be inserted. 23505 if one keeps its key.
     #[inline]
     pub(super) fn wait_for_earlier_keys(&self) -> Result<()> {
-        let statement = self.cx.statement();
         // Each further round needs another transaction that writes one of these keys.
-        while let Some((unique, key)) = self.busy_earlier_key()? {
+        while let Some(key) = self.busy_earlier_key()? {
             self.cx.poll()?;
             if !self.are_free()? {
                 break;
             }
-            let mut waited = KeyClaim::Free;
-            statement.keep_locks_if(ProbedLocks::Rows, &mut || {
-                waited = self.access.claim(statement, unique, &key, WaitPolicy::Block)?;
-                Ok(false)
-            })?;
-            if waited != KeyClaim::Free {
+            let waited = self.access.probe_key(self.cx.write_context(), key, self.row, WaitPolicy::Block)?;
+            if let (KeyClaim::Taken(_), AwaitedKey::Unique(unique)) = (waited, key) {
                 return Err(self.access.duplicate(unique, self.row, self.cx.eval()));
             }
         }
@@ -59,47 +56,47 @@ impl Arbiters<'_> {
     }
 
     /// The first key of the row that precedes an arbiter, is none itself, and is being written by another transaction.
-    fn busy_earlier_key(&self) -> Result<Option<(UniqueKey, Vec<u8>)>> {
-        let mut later_arbiters = self.keys.len();
-        for unique in self.access.unique_keys() {
-            if later_arbiters == 0 {
-                break;
-            }
-            if self.keys.contains(&unique) {
-                later_arbiters -= 1;
-            } else if let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())?
-                && !self.cx.statement().wait_for_writer(self.access.unique_tree(unique), &key, WaitPolicy::Skip)?
-            {
-                return Ok(Some((unique, key)));
+    fn busy_earlier_key(&self) -> Result<Option<AwaitedKey>> {
+        let keys = self.access.awaited_keys();
+        let last_arbiter = keys.iter().rposition(|key| self.is_arbiter(*key)).unwrap_or(0);
+        for &key in keys[..last_arbiter].iter().filter(|key| !self.is_arbiter(**key)) {
+            if self.access.is_key_busy(self.cx.write_context(), key, self.row)? {
+                return Ok(Some(key));
             }
         }
         Ok(None)
     }
 
-    /// Whether no row has the key of any arbiter, and no other transaction is writing one. Nothing stays claimed.
-    fn are_free(&self) -> Result<bool> {
-        let statement = self.cx.statement();
-        let mut are_free = true;
-        statement.keep_locks_if(ProbedLocks::Rows, &mut || {
-            for &unique in self.keys {
-                if let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? {
-                    are_free &= self.access.claim(statement, unique, &key, WaitPolicy::Skip)? == KeyClaim::Free;
-                }
+    fn is_arbiter(&self, key: AwaitedKey) -> bool {
+        match key {
+            AwaitedKey::Unique(unique) => self.keys.contains(&unique),
+            AwaitedKey::Exclusion(position) => {
+                let oid = self.access.indexes()[position].index().oid;
+                self.exclusions.iter().any(|exclusion| exclusion.index().index().oid == oid)
             }
+        }
+    }
+
+    /// Whether no row conflicts on any arbiter, and no other transaction is writing one that would. Nothing stays claimed.
+    fn are_free(&self) -> Result<bool> {
+        let mut are_free = false;
+        self.cx.statement().keep_locks_if(ProbedLocks::Rows, &mut || {
+            are_free = matches!(self.search(WaitPolicy::Skip)?, Search::Free);
             Ok(false)
         })?;
         Ok(are_free)
     }
 
     /// For DO NOTHING: whether the row conflicts with another, which is left unlocked.
-    pub(super) fn has_conflict(&self, exclusions: &[Exclusion]) -> Result<bool> {
+    pub(super) fn has_conflict(&self) -> Result<bool> {
         let statement = self.cx.statement();
         // Each further round needs another transaction that writes a conflicting row.
         loop {
             self.cx.poll()?;
             let mut outcome = Search::Free;
             statement.keep_locks_if(ProbedLocks::Rows, &mut || {
-                outcome = self.search(exclusions)?;
+                // Nothing is held before the first claim, so that one may wait.
+                outcome = self.search(WaitPolicy::Block)?;
                 Ok(matches!(outcome, Search::Free))
             })?;
             match outcome {
@@ -124,10 +121,8 @@ impl Arbiters<'_> {
         }
     }
 
-    /// Claims the keys and reserves the excluded values of the row, up to the first that is not free.
-    fn search<'e>(&self, exclusions: &'e [Exclusion]) -> Result<Search<'e>> {
-        // Nothing is held before the first claim, so that one may wait.
-        let mut wait = WaitPolicy::Block;
+    /// Claims the keys and reserves the excluded values of the row, up to the first that is not free. `wait` applies to the first claim.
+    fn search(&self, mut wait: WaitPolicy) -> Result<Search<'_>> {
         for &unique in self.keys {
             let Some(key) = self.access.unique_key(unique, self.row, self.cx.eval())? else { continue };
             let claim = || self.access.claim(self.cx.statement(), unique, &key, wait);
@@ -139,7 +134,7 @@ impl Arbiters<'_> {
                 KeyClaim::Busy => return Ok(Search::BusyKey(unique, key)),
             }
         }
-        for exclusion in exclusions {
+        for exclusion in self.exclusions {
             match self.in_context(|context| exclusion.arbitrate(context, self.row))? {
                 KeyClaim::Free => {}
                 KeyClaim::Taken(row_key) => return Ok(Search::Conflict(row_key)),

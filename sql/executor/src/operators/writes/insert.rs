@@ -139,12 +139,16 @@ impl ConflictAction {
         let (storing, stored) = routed.map_or((writer, proposed), |(member, row)| (&member.writer, &row[..]));
         let access = storing.access();
         let keys = routed.map(|(member, _)| self.arbiters_in(member)).transpose()?;
-        let arbiters = Arbiters { access, keys: keys.as_ref().unwrap_or(&self.arbiters), row: stored, cx };
-        arbiters.wait_for_earlier_keys()?;
-        let Some(update) = &self.update else {
-            let of_partition = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
-            return arbiters.has_conflict(of_partition.as_deref().unwrap_or(&self.exclusions));
+        let exclusions = routed.map(|(member, _)| self.exclusions_in(member, cx)).transpose()?;
+        let arbiters = Arbiters {
+            access,
+            keys: keys.as_ref().unwrap_or(&self.arbiters),
+            exclusions: exclusions.as_deref().unwrap_or(&self.exclusions),
+            row: stored,
+            cx,
         };
+        arbiters.wait_for_earlier_keys()?;
+        let Some(update) = &self.update else { return arbiters.has_conflict() };
         let mut both = Row::with_capacity(2 * proposed.len());
         let mode = storing.lock_mode_by_columns(&update.assignments);
         let Some(mut target) = arbiters.lock_conflicting(mode, &mut both)? else { return Ok(false) };

@@ -1,5 +1,6 @@
 //! [`TableAccess`]: the state needed to write to one version of a table.
 
+mod claim_order;
 mod deferrable;
 mod unique_keys;
 
@@ -19,6 +20,8 @@ use alluvium_types::functions::{EvalContext, split_locator};
 use alluvium_types::text::quote_identifier;
 use bytes::Bytes;
 
+pub(crate) use self::claim_order::AwaitedKey;
+use self::claim_order::ClaimOrder;
 pub use self::deferrable::WrittenKey;
 use super::built_in_calls::TableCalls;
 use super::codec::{RowCodec, check_key_length, version_of};
@@ -41,10 +44,11 @@ pub struct TableAccess {
     calls: TableCalls,
     /// Positions of the indexes whose constraints are deferrable.
     deferrable: Vec<usize>,
+    claim_order: ClaimOrder,
 }
 
 /// A unique key of a table: its primary key or one of its unique indexes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UniqueKey {
     Primary,
     /// Position in [`TableAccess::indexes`].
@@ -79,6 +83,7 @@ impl TableAccess {
             calls: table_calls(table, generated.as_ref().and_then(|found| found.as_ref().ok()), eval),
             generated,
             deferrable: (0..table.indexes.len()).filter(|at| table.indexes[*at].is_checked_later()).collect(),
+            claim_order: ClaimOrder::of(table),
             table: Arc::clone(table),
         }
     }
@@ -220,6 +225,9 @@ impl TableAccess {
 
     /// Inserts a row that passed its NOT NULL and CHECK constraints. 23505 on a duplicate.
     pub fn insert(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
+        if let Some(unique) = self.take_early_keys(context, None, row)? {
+            return Err(self.duplicate(unique, row, context.eval));
+        }
         let (key, version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
         self.place(context, &key, self.stored(context, row, version, &OutOfLineValues::default())?, row)?;
         Ok(Written { key, version, unplaced: None })
@@ -228,6 +236,8 @@ impl TableAccess {
     /// [`TableAccess::insert`] for a row that an update moves here from another partition. A duplicate is left
     /// [unplaced](Written::unplaced).
     pub(crate) fn insert_moved(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
+        // A key that is taken is met again below.
+        self.take_early_keys(context, None, row)?;
         let (key, mut version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
         let is_blocked = self.table.primary_key.is_some() && self.is_key_taken(context, &key, &mut version)?
             || self.is_entry_taken(context, None, row)?;
@@ -300,6 +310,8 @@ impl TableAccess {
         if moved {
             version.revision = version.revision.max(own.revision);
         }
+        // A key that is taken is met again below.
+        self.take_early_keys(context, Some(old), new)?;
         let is_blocked = moved && self.is_key_taken(context, &new_key, &mut version)?
             || self.is_entry_taken(context, Some(old), new)?;
         Ok((Written { key: new_key.into(), version, unplaced: None }, is_blocked))
@@ -513,14 +525,6 @@ impl TableAccess {
             UniqueKey::Primary => index_path(&self.table, None),
             UniqueKey::Index(position) => index_path(&self.table, Some(self.indexes[position].index())),
         }
-    }
-
-    /// Every unique key: the primary key first.
-    pub(crate) fn unique_keys(&self) -> impl Iterator<Item = UniqueKey> + '_ {
-        let primary = self.table.primary_key.iter().map(|_| UniqueKey::Primary);
-        let unique =
-            self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique && !index.index().is_unchecked());
-        primary.chain(unique.map(|(position, _)| UniqueKey::Index(position)))
     }
 }
 
