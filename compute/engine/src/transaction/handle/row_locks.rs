@@ -246,23 +246,26 @@ impl EngineTransaction {
             let is_still_there = || locate() == location;
             let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip.into(), is_still_there)?;
             if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
-                // If the row has been deleted, the lock is that of a newer row with its key. The moves are asked for after the row
-                // has been read, because a row that has just moved away is missing, too.
-                let has_not_moved =
-                    || location != Location::Unknown && self.engine.moved_rows.is_complete() && is_still_there();
-                if self.is_missing(tree, present, &location, origin, snapshot)? && has_not_moved() {
-                    return Ok(LockedRow::Deleted);
+                // If the row has been deleted, the lock is that of a newer row with its key. A row that has moved away is missing too,
+                // and it may have come back by the time its location is asked for. So both are read while no row moves.
+                let is_deleted = || -> Result<bool> {
+                    let read = || Ok(is_still_there() && lacks_origin(self.get_latest(tree, present)?, origin));
+                    let settled = (location != Location::Unknown).then(|| self.engine.moved_rows.while_settled(read));
+                    settled.flatten().unwrap_or(Ok(false))
+                };
+                if self.may_be_missing(tree, present, &location, origin, snapshot)? && is_deleted()? {
+                    break (location, LockedRow::Deleted);
                 }
-                let is_deleted = Cell::new(false);
+                let was_deleted = Cell::new(false);
                 let is_still_wanted = || {
-                    is_deleted.set(lacks_origin(self.get_latest(tree, present)?, origin) && has_not_moved());
-                    Ok(!is_deleted.get() && is_still_there())
+                    was_deleted.set(is_deleted()?);
+                    Ok(!was_deleted.get() && is_still_there())
                 };
                 let rechecking = RowWait { policy: wait, is_still_wanted: Some(&is_still_wanted) };
                 locked = self.lock_row_if(id, tree, present, mode, rechecking, is_still_there)?;
                 // A request that waits is skipped only if the row has been deleted or has moved on.
                 if locked == Some(LockedRow::Skipped) {
-                    locked = is_deleted.get().then_some(LockedRow::Deleted);
+                    locked = was_deleted.get().then_some(LockedRow::Deleted);
                 }
             }
             match locked {
@@ -295,23 +298,26 @@ impl EngineTransaction {
         Ok(locked)
     }
 
-    /// Whether a commit has taken the row with this origin from the key to which it has been followed. The key is not locked.
-    fn is_missing(&self, tree: TreeId, key: &[u8], location: &Location, origin: u32, snapshot: Lsn) -> Result<bool> {
-        if self.has_written(tree, key)? {
-            return Ok(false);
-        }
+    /// Whether a commit may have taken the row with this origin from the key to which it has been followed. Only the newest state can
+    /// confirm that, because a commit that is not visible yet may have brought the row back.
+    fn may_be_missing(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        location: &Location,
+        origin: u32,
+        snapshot: Lsn,
+    ) -> Result<bool> {
         let visible = self.engine.positions.visible();
-        let row = match location {
+        match location {
             // Every waiter for a hot row comes here. It reads the visible state, which needs neither the sequencer nor the log.
-            Location::Same if visible > snapshot => {
+            Location::Same if visible > snapshot && !self.has_written(tree, key)? => {
                 let _protected = self.engine.cache.protect(visible);
-                read::get_at(&self.engine.cache, tree, key, visible)?
+                Ok(lacks_origin(read::get_at(&self.engine.cache, tree, key, visible)?, origin))
             }
-            // The move may not be visible yet.
-            Location::Moved(_) => self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?),
-            _ => return Ok(false),
-        };
-        Ok(lacks_origin(row, origin))
+            Location::Moved(_) => Ok(!self.has_written(tree, key)?),
+            _ => Ok(false),
+        }
     }
 
     /// For a key that was written since a statement began: whether a commit had deleted the row that the statement has read, so that

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::store::CursorMark;
 use alluvium_storage::spill::{SpillError, SpillSpace};
@@ -200,8 +200,10 @@ fn unreadable(error: &SpillError) -> Location {
 pub(crate) struct MovedRows {
     /// The newest commit with moves: later snapshots need not take the mutex.
     last_lsn: AtomicU64,
-    /// The number of [`MovingCommit`]s.
-    moving_commits: AtomicUsize,
+    /// The number of [`MovingCommit`]s that have begun.
+    begun_commits: AtomicU64,
+    /// The number of those that have ended.
+    ended_commits: AtomicU64,
     history: Mutex<History>,
 }
 
@@ -210,7 +212,7 @@ pub(super) struct MovingCommit<'a>(&'a MovedRows);
 
 impl Drop for MovingCommit<'_> {
     fn drop(&mut self) {
-        self.0.moving_commits.fetch_sub(1, Ordering::SeqCst);
+        self.0.ended_commits.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -230,13 +232,16 @@ struct History {
 impl MovedRows {
     /// Announces a commit that will publish moves.
     pub(super) fn announce(&self) -> MovingCommit<'_> {
-        self.moving_commits.fetch_add(1, Ordering::SeqCst);
+        self.begun_commits.fetch_add(1, Ordering::SeqCst);
         MovingCommit(self)
     }
 
-    /// Whether the moves of all commits that have been applied so far are published. If not, a row that has left its key may seem deleted.
-    pub(super) fn is_complete(&self) -> bool {
-        self.moving_commits.load(Ordering::SeqCst) == 0
+    /// The result of `read`, if no row has moved while it ran and all earlier moves were published. Otherwise the rows and the locations
+    /// that it has read may not agree, and a row that has left its key may seem deleted.
+    pub(super) fn while_settled<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        let ended = self.ended_commits.load(Ordering::SeqCst);
+        let result = read();
+        (self.begun_commits.load(Ordering::SeqCst) == ended).then_some(result)
     }
 
     /// Adds the moves of a commit that still holds its locks, and forgets those that every snapshot shows.

@@ -100,3 +100,23 @@ async fn a_session_that_has_seen_a_lock_disappear_sees_the_commit() {
     database.end_stall();
     assert_eq!(reader.answer().await, "row 0 | SELECT 1");
 }
+
+/// A statement that met a locked row took it for deleted if the visible state lacked it, and so left it out.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_has_moved_away_and_back_is_not_taken_for_deleted() {
+    let database = Database::start("").await;
+    let mut reader = database.connect().await;
+    // The cursor has its snapshot from now on, and asks for the lock when it is read.
+    reader.run("BEGIN; DECLARE first CURSOR FOR SELECT n FROM stock WHERE id = 1 FOR UPDATE NOWAIT").await;
+    let mut holder = database.connect().await;
+    assert_eq!(holder.run("UPDATE stock SET id = 5 WHERE id = 1").await, "UPDATE 1");
+    let _writer = database.commit_undurably("UPDATE stock SET id = 1 WHERE id = 5").await;
+    // An upsert finds the newest row. The notice waits for the log, which tells the test that the row is locked.
+    let upsert = "INSERT INTO stock VALUES (1, 0, 0) ON CONFLICT (id) DO UPDATE SET n = 2";
+    holder.send(&query(&format!("BEGIN; DO $$ BEGIN {upsert}; RAISE NOTICE 'locked'; END $$"))).await;
+    holder.until_it_waits_for_the_log().await;
+    reader.send(&query("FETCH first")).await;
+    reader.until_it_waits_for_the_log().await;
+    database.end_stall();
+    assert_eq!(reader.answer().await, "ERROR 55P03");
+}
