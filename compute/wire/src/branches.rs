@@ -93,31 +93,26 @@ pub(crate) struct Relay {
 
 impl Relay {
     /// Connects, and repeats the start-up packet behind a PROXY header that names the client and the branch.
+    ///
+    /// The packet is repeated byte for byte, so the instance finds in it the role and the database that have passed the access rules
+    /// here. In a packet that is built anew, a setting named `user` would replace the role.
     pub(crate) async fn open(
         address: Arc<str>,
         (client, branch): (SocketAddr, &str),
         startup: &Startup,
         tls: Option<Arc<Tls>>,
     ) -> Result<Relay, SqlError> {
-        let mut body = [3, startup.minor_version].map(u16::to_be_bytes).concat();
-        let fixed = [("user", startup.user.as_str()), ("database", startup.database.as_str())];
-        let settings = startup.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let unknown = startup.unknown_options.iter().map(|name| (name.as_str(), ""));
-        let replication = startup.is_replication.then_some(("replication", "database"));
-        for (name, value) in fixed.into_iter().chain(replication).chain(settings).chain(unknown) {
-            body.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat());
-        }
-        body.push(0);
+        let body = &startup.packet;
         let connect = async {
             let Some(tls) = &tls else {
-                return Ok(Box::new(send(&address, (client, branch), &body).await?) as Box<dyn Upstream>);
+                return Ok(Box::new(send(&address, (client, branch), body).await?) as Box<dyn Upstream>);
             };
             let mut socket = send(&address, (client, branch), &SSL_REQUEST.to_be_bytes()).await?;
             if socket.read_u8().await? != b'S' {
                 return Err(std::io::Error::other("it does not offer TLS"));
             }
             let mut upstream = tls.connect(socket).await?;
-            upstream.write_all(&packet(&body)).await?;
+            upstream.write_all(&packet(body)).await?;
             upstream.flush().await?;
             Ok(Box::new(upstream))
         };

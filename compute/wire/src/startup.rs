@@ -43,6 +43,8 @@ pub struct Startup {
     pub minor_version: u16,
     /// Whether it has `replication=database`.
     pub is_replication: bool,
+    /// The packet as it was sent, without its length.
+    pub packet: Vec<u8>,
 }
 
 /// Why a connection ends before its session begins.
@@ -134,7 +136,8 @@ fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
             format!("unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.0"),
         ));
     }
-    let mut startup = Startup { minor_version: minor, ..Startup::default() };
+    let sent = [&version.to_be_bytes(), packet].concat();
+    let mut startup = Startup { minor_version: minor, packet: sent, ..Startup::default() };
     let malformed = |error: Malformed| violation(format!("invalid startup packet layout: {error}"));
     let mut fields = Fields { rest: packet };
     loop {

@@ -174,6 +174,11 @@ async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
         &[
             (&format!("{relayed} password=wrong sslmode=require"), WRONG_PASSWORD),
             (&format!("{relayed} password=right"), "no pg_hba.conf entry"),
+            // A setting must not become the role, for which the relay has not looked up a rule.
+            (
+                "user=app password=right sslmode=require options='-calluvium.branch=trial -cuser=former'",
+                "unrecognized configuration parameter \"user\"",
+            ),
             // The instance sees the address of the relay, for which `postgres` has the method `trust`.
             ("options=-calluvium.branch=trial", "no password supplied"),
         ],
