@@ -25,11 +25,12 @@ use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::raft_service_client::RaftServiceClient;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::listener::Incoming;
-use alluvium_transport::secret::Secret;
+use alluvium_transport::secret::{Secret, SecretSender};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use self::join::{JoinAction, PeerAnswer};
@@ -137,8 +138,9 @@ impl LogMember {
     /// The node's gRPC services, for connections of [`LogMember::incoming`].
     pub fn services(&self) -> tonic::service::Routes {
         let log = LogServer::service(&self.store, self.filtering.clone(), self.clock);
-        tonic::service::Routes::new(self.credentials.token.asked_by(log))
-            .add_service(RaftServer::service(self.store.clone(), self.credentials.clone()))
+        let raft = RaftServer::service(self.store.clone(), self.credentials.clone());
+        let token = &self.credentials.token;
+        tonic::service::Routes::new(token.asked_by(log)).add_service(token.asked_by(raft))
     }
 
     /// Takes connections: serves those of writers and peers, and returns the others, for gRPC.
@@ -165,12 +167,15 @@ impl LogMember {
     }
 }
 
+type PeerClient = RaftServiceClient<InterceptedService<Channel, SecretSender>>;
+
 /// A client of a node's [`RaftServer`]; connects when first used.
-pub(crate) fn peer_client(address: &str, secret: &Secret) -> Result<RaftServiceClient<Channel>, LogError> {
+pub(crate) fn peer_client(address: &str, secret: &Secret) -> Result<PeerClient, LogError> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| LogError::Invalid {
         reason: format!("{address:?} is not an address of a log node: {error}"),
     })?;
-    Ok(RaftServiceClient::new(secret.channel(&endpoint.connect_timeout(CALL_TIMEOUT).timeout(CALL_TIMEOUT))))
+    let channel = secret.channel(&endpoint.connect_timeout(CALL_TIMEOUT).timeout(CALL_TIMEOUT));
+    Ok(RaftServiceClient::new(secret.shown_by(channel)))
 }
 
 fn unavailable(status: &tonic::Status) -> LogError {

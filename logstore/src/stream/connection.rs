@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, Lsn};
+use alluvium_transport::admission::Admission;
 use alluvium_transport::secret::MISMATCH;
 use alluvium_transport::tls::{Detached, ReadHalf, WriteHalf};
 use alluvium_transport::versions::Versions;
@@ -28,6 +29,7 @@ const MAX_APPENDS_IN_FLIGHT: usize = 1024;
 /// A connection whose first byte says that frames will come.
 pub(crate) struct Connection {
     pub(super) stream: Detached,
+    pub(super) admission: Admission,
     /// The credentials that peers must present; `None` without peers.
     pub(super) credentials: Option<Arc<Credentials>>,
 }
@@ -71,6 +73,9 @@ impl Connection {
                 (CLIENT_VERSIONS, if is_ours { versions } else { Err(MISMATCH.to_owned()) })
             }
         };
+        if accepted.is_ok() {
+            self.admission.grant();
+        }
         let refusal = accepted.err().unwrap_or_default();
         let answer = wire::StreamWelcome { refusal, version: spoken.newest, lowest_version: spoken.lowest };
         let mut welcome = Vec::new();

@@ -58,8 +58,8 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
     let adopt = store.adopter();
     let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
     let credentials = credentials.map(Arc::new);
-    sorted(listener, tls, move |stream| match stream.detach() {
-        Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
+    sorted(listener, tls, move |stream, admission| match stream.detach() {
+        Ok(stream) => adopt(Connection { stream, admission, credentials: credentials.clone() }),
         Err(error) => tracing::debug!(%error, "this log node cannot serve an incoming connection"),
     })
 }

@@ -93,11 +93,11 @@ impl Credentials {
 
     /// Checks that a peer belongs to this cluster.
     pub(crate) fn check(&self, shown: &wire::Introduction) -> Result<(), String> {
-        if shown.cluster != self.cluster {
-            return Err(format!("wrong cluster: this node belongs to log cluster {:?}", self.cluster));
-        }
         if !self.token.accepts(shown.token.as_bytes()) {
             return Err(MISMATCH.to_owned());
+        }
+        if shown.cluster != self.cluster {
+            return Err(format!("wrong cluster: this node belongs to log cluster {:?}", self.cluster));
         }
         let other = match shown.node_id {
             0 => "the admin client".to_owned(),

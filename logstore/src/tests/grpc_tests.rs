@@ -194,3 +194,32 @@ async fn clients_show_the_clusters_secret() {
     log.append(BRANCH, grant.epoch, grant.end_lsn, Bytes::from_static(b"x")).await.expect("and appends");
     store.shutdown();
 }
+
+/// A request that is decoded before its token is checked takes memory for any caller.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_service_of_peers_asks_for_the_secret_before_it_reads_a_request() {
+    let directory = tempfile::tempdir().expect("tempdir");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let address = listener.local_addr().expect("address").to_string();
+    let secret = Secret::new("they all know it");
+    let credentials = Credentials { cluster: "one".to_owned(), token: secret.clone(), node_id: 1, keys: None };
+    let config = crate::cluster::MemberConfig {
+        store: LogStoreConfig { node_id: 1, ..LogStoreConfig::new(directory.path()) },
+        credentials: credentials.clone(),
+        peers: [(1, address.clone())].into(),
+        filtering: None,
+        clock: None,
+        archive: None,
+    };
+    let member = tokio::task::block_in_place(|| crate::cluster::LogMember::start(config)).expect("it starts");
+    let server = tonic::transport::Server::builder();
+    tokio::spawn(alluvium_transport::listener::serve_calls(server, member.services(), member.incoming(listener)));
+    let view = async |in_header: &Secret| {
+        let mut client = crate::cluster::peer_client(&address, in_header).expect("an address");
+        let answer = client.view(wire::ViewRequest { introduction: Some(credentials.introduction()) }).await;
+        answer.map(drop).map_err(|status| status.code())
+    };
+    assert_eq!(view(&Secret::default()).await, Err(tonic::Code::Unauthenticated));
+    assert_eq!(view(&secret).await, Ok(()));
+    tokio::task::block_in_place(|| member.shutdown());
+}

@@ -4,8 +4,10 @@
 //!
 //! - A process with a certificate accepts only encrypted connections, from peers that the same authority has signed.
 //! - Tokens and certificates can be replaced while in use. Open connections stay open.
+//! - Callers without the token hold a bounded number of connections, and no message of theirs is read beyond its header or hello.
 //! - **Absent:** the messages and the logic of any tier.
 
+pub mod admission;
 pub mod listener;
 pub mod secret;
 pub mod tls;

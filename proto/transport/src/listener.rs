@@ -1,17 +1,21 @@
 //! Dispatch of incoming connections: framed ones to the log's thread, all others to gRPC.
 
-use std::io::{Error, ErrorKind, Result};
-use std::sync::Arc;
+use std::io::{Error, ErrorKind, IoSlice, Result};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tonic::transport::server::Connected;
 
+use crate::admission::{Admission, Waiting};
 use crate::secret::Secret;
 use crate::tls::{HANDSHAKE, Protocol, TierStream, Tls};
 
@@ -19,17 +23,21 @@ use crate::tls::{HANDSHAKE, Protocol, TierStream, Tls};
 pub const FRAMES_MARKER: u8 = 0xA1;
 /// Limit for a connection's first byte and its TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Connections that are looked at; further ones wait to be accepted.
-const MAX_UNSORTED: usize = 256;
 /// After an accept that failed: descriptors may have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections for [`serve_calls`].
-pub type Incoming = ReceiverStream<Result<TierStream>>;
+pub type Incoming = ReceiverStream<Result<Caller>>;
+
+/// A gRPC connection. The server adds its [`Admission`] to each request, where [`Secret::asked_by`] grants it.
+pub struct Caller {
+    stream: TierStream,
+    admission: Admission,
+}
 
 /// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
-    sorted(listener, secret.tls().cloned(), |_| {
+    sorted(listener, secret.tls().cloned(), |_, _| {
         tracing::debug!("received a connection meant for a log node, but this process is not a log node")
     })
 }
@@ -43,22 +51,22 @@ pub fn serve_calls(
     Box::pin(server.add_routes(routes).serve_with_incoming(incoming))
 }
 
-/// The gRPC connections of a listener. Those that carry frames go to `framed`.
+/// The gRPC connections of a listener. Those that carry frames go to `framed`, which must grant their admission.
 pub fn sorted(
     listener: TcpListener,
     tls: Option<Tls>,
-    framed: impl Fn(TierStream) + Clone + Send + 'static,
+    framed: impl Fn(TierStream, Admission) + Clone + Send + 'static,
 ) -> Incoming {
     let (others, sorted) = mpsc::channel(1);
-    let unsorted = Arc::new(Semaphore::new(MAX_UNSORTED));
     tokio::spawn(async move {
+        let mut waiting = Waiting::default();
         loop {
-            let permit = unsorted.clone().acquire_owned().await.expect("never closed");
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = others.closed() => return,
             };
-            let (stream, from) = match accepted {
+            let accepted = accepted.and_then(|(stream, from)| Ok((waiting.add(&stream)?, stream, from)));
+            let (admission, stream, from) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -68,11 +76,10 @@ pub fn sorted(
             };
             let (others, tls, framed) = (others.clone(), tls.clone(), framed.clone());
             tokio::spawn(async move {
-                let _permit = permit;
                 // A silent connection is closed.
                 match timeout(HANDSHAKE_TIMEOUT, look_at(stream, tls.as_ref())).await {
-                    Ok(Ok((stream, Protocol::Frames))) => framed(stream),
-                    Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(stream)).await),
+                    Ok(Ok((stream, Protocol::Frames))) => framed(stream, admission),
+                    Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(Caller { stream, admission })).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
                     Ok(Err(error)) => tracing::warn!(
                         %from, %error,
@@ -104,5 +111,45 @@ async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Pr
         Some(_) => Err(Error::other(
             "the caller does not use TLS, which this process requires: it needs --cluster-tls-certificate",
         )),
+    }
+}
+
+impl Connected for Caller {
+    type ConnectInfo = Admission;
+
+    fn connect_info(&self) -> Admission {
+        self.admission.clone()
+    }
+}
+
+impl AsyncRead for Caller {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, out)
+    }
+}
+
+impl AsyncWrite for Caller {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, pieces)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

@@ -23,6 +23,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
+use crate::admission::Admission;
 use crate::tls::{Protocol, Tls};
 use crate::versions::{Parties, SERVICE_VERSIONS, Versions};
 
@@ -156,6 +157,9 @@ impl Interceptor for SecretVerifier {
         if !self.0.accepts(&shown) {
             return Err(Status::unauthenticated(MISMATCH));
         }
+        if let Some(admission) = request.extensions().get::<Admission>() {
+            admission.grant();
+        }
         let told = match request.metadata().get(VERSIONS_HEADER) {
             None => Some(Versions::told(0, 0)),
             Some(value) => value.to_str().ok().and_then(Versions::parse),
@@ -171,8 +175,12 @@ impl Interceptor for SecretVerifier {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
+
+    pub fn send(request: Request<()>, caller: &Secret, server: &Secret) -> Result<Request<()>, Status> {
+        SecretVerifier(server.clone()).call(SecretSender(caller.clone()).call(request)?)
+    }
 
     fn call(caller: &Secret, server: &Secret, versions: Option<&'static str>) -> Result<(), Status> {
         let mut request = SecretSender(caller.clone()).call(Request::new(())).unwrap();

@@ -10,7 +10,6 @@ use rustls::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tonic::transport::server::Connected;
 
 use super::encrypted::Encrypted;
 
@@ -177,9 +176,3 @@ macro_rules! writes {
 
 writes!(TierStream);
 writes!(WriteHalf);
-
-impl Connected for TierStream {
-    type ConnectInfo = ();
-
-    fn connect_info(&self) -> Self::ConnectInfo {}
-}
