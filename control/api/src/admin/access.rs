@@ -99,13 +99,15 @@ impl Access {
 }
 
 /// Refuses what pages of other sites make a browser on this machine send: their origin is another one, or the name by which
-/// they reach this port is theirs.
+/// they reach this port is theirs. The GET of an image has no origin, and could still resume a branch; only `Sec-Fetch-Site` shows it.
 fn check_sender(headers: &HeaderMap) -> Result<(), ErrorBody> {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let host = text(header::HOST).unwrap_or("localhost");
+    // A header that is not ASCII must not count as missing.
+    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let host = text("host").unwrap_or("localhost");
     let name = host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
     let is_ours = name == "localhost" || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    let is_same = text(header::ORIGIN).is_none_or(|origin| origin == format!("http://{host}"));
+    let is_same = text("origin").is_none_or(|origin| origin == format!("http://{host}"))
+        && text("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
     if is_ours && is_same {
         return Ok(());
     }

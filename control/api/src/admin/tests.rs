@@ -45,6 +45,11 @@ fn without_tokens_other_sites_may_not_call() {
     assert!(check("[::1]:8432", None) && check("localhost", None));
     assert!(!check("127.0.0.1:8432", Some("http://example.com")));
     assert!(!check("example.com:8432", Some("http://example.com:8432")));
+    assert!(!check("é.example.com", None) && !check("localhost", Some("http://é.example.com")));
+    for (site, is_served) in [("same-origin", true), ("none", true), ("same-site", false), ("cross-site", false)] {
+        let headers = headers(header::HeaderName::from_static("sec-fetch-site"), site);
+        assert_eq!(Access::Open.check(&headers, Scope::Read).is_ok(), is_served, "{site}");
+    }
 }
 
 #[test]
