@@ -1,4 +1,7 @@
 //! Format 1 of `wal2json`: a document for each transaction. It does not show TRUNCATE.
+//!
+//! A slot cannot pass a document that exceeds the size of a value. A large transaction therefore gets several documents, and all but
+//! the last have `"partial":true`. Their positions are within the transaction, so a consumer that confirms one gets all of it again.
 
 use alluvium_base::error::Result;
 use alluvium_base::memory;
@@ -12,15 +15,23 @@ use super::options::Options;
 use super::{Field, action_name, fields, identity, lacks_identity, put_default, put_message, put_type, put_value};
 use crate::plugins::{Context, Plugin};
 
+/// The part of the largest value (1/n) beyond which a document takes no further change. A row's change is no larger than that part,
+/// and the text of a message is no larger than the rest.
+const VALUE_SHARE: usize = 4;
+/// The length of the longest escape of one byte in JSON.
+const ESCAPE_BYTES: usize = 6;
+
 pub(super) struct ByTransaction {
     options: Options,
     /// The part of the document that has not been sent.
     json: Json,
+    /// The length of the document before its first change.
+    head_bytes: usize,
 }
 
 impl ByTransaction {
     pub fn new(options: Options) -> Self {
-        Self { json: Json::new(options.is_pretty), options }
+        Self { json: Json::new(options.is_pretty), head_bytes: 0, options }
     }
 
     fn send(&mut self, context: &mut Context<'_>) -> Result<()> {
@@ -28,11 +39,42 @@ impl ByTransaction {
     }
 
     fn end_chunk(&mut self, context: &mut Context<'_>) -> Result<()> {
-        if self.options.writes_in_chunks {
-            return self.send(context);
+        if self.options.writes_in_chunks { self.send(context) } else { Ok(()) }
+    }
+
+    /// A document up to its first change.
+    fn head(&self, is_partial: bool, context: &Context<'_>) -> Result<Json> {
+        let include = &self.options.include;
+        let mut json = Json::new(self.options.is_pretty);
+        json.open('{');
+        if include.xids {
+            json.key("xid").plain(context.commit.xid)?;
         }
-        memory::check_value_bytes(self.json.text.len())
-            .map_err(|error| error.with_hint("Use format-version 2 or write-in-chunks for large transactions."))
+        if include.lsn {
+            let next = if is_partial { context.commit.begin_lsn() } else { context.commit.end_lsn() };
+            json.key("nextlsn").string(&next.to_string())?;
+        }
+        if include.timestamp {
+            json.key("timestamp").string(&context.commit_time()?)?;
+        }
+        if is_partial {
+            json.key("partial").plain(true)?;
+        }
+        json.key("change").open('[');
+        Ok(json)
+    }
+
+    /// Begins a change of a transaction, in a new document if the present one has no room for `known_bytes` of it.
+    fn open_change(&mut self, known_bytes: usize, context: &mut Context<'_>) -> Result<()> {
+        let bytes = self.json.text.len();
+        if bytes > self.head_bytes && bytes + known_bytes > memory::max_value_bytes() / VALUE_SHARE {
+            let head = self.head(true, context)?;
+            self.json.text.replace_range(..self.head_bytes, &head.text);
+            self.commit(context)?;
+            self.begin(context)?;
+        }
+        self.json.open_change();
+        Ok(())
     }
 
     fn row(&mut self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
@@ -44,7 +86,7 @@ impl ByTransaction {
             context.warn(format!("table \"{}\" without primary key or replica identity is nothing", table.name));
             return Ok(());
         }
-        self.json.open_change();
+        self.open_change(0, context)?;
         self.json.key("kind").string(action)?;
         if self.options.include.schemas {
             self.json.key("schema").string(&table.schema)?;
@@ -107,11 +149,13 @@ impl ByTransaction {
 
     fn message(&mut self, prefix: &str, content: &[u8], context: &mut Context<'_>) -> Result<()> {
         let is_transactional = context.commit.is_transactional;
-        if !is_transactional {
+        if is_transactional {
+            self.open_change(ESCAPE_BYTES * (prefix.len() + content.len()), context)?;
+        } else {
             self.json.open('{');
             self.json.key("change").open('[');
+            self.json.open_change();
         }
-        self.json.open_change();
         self.json.key("kind").string("message")?;
         put_message(&mut self.json, is_transactional, prefix, content)?;
         self.json.close('}');
@@ -134,18 +178,8 @@ fn put_type_name(json: &mut Json, column: &ColumnDescription, options: &Options)
 
 impl Plugin for ByTransaction {
     fn begin(&mut self, context: &mut Context<'_>) -> Result<()> {
-        let (json, include) = (&mut self.json, &self.options.include);
-        json.open('{');
-        if include.xids {
-            json.key("xid").plain(context.commit.xid)?;
-        }
-        if include.lsn {
-            json.key("nextlsn").string(&context.commit.end_lsn().to_string())?;
-        }
-        if include.timestamp {
-            json.key("timestamp").string(&context.commit_time()?)?;
-        }
-        json.key("change").open('[');
+        self.json = self.head(false, context)?;
+        self.head_bytes = self.json.text.len();
         self.end_chunk(context)
     }
 
