@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod advisor;
+mod fair_share;
 pub(crate) mod inspection;
 pub(crate) mod plan_history;
 pub(crate) mod signals;

@@ -15,12 +15,13 @@ use alluvium_syntax::StatementText;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::fair_share::by_turns;
 use crate::statements::prepared::CachedPlan;
 use crate::{Prepared, Server, SessionContext};
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
-/// The capacity of a shard. Beyond it the least recently used half goes.
+/// The capacity of a shard. Beyond it, half goes: the least recently used statements of the roles that have the most.
 const MAX_STATEMENTS: usize = 320;
 const MAX_BYTES: usize = 512 << 10;
 /// A statement whose plan has changed then counts as used so much later.
@@ -126,7 +127,7 @@ impl Shard {
         let mut all: Vec<_> = self.statements.drain().collect();
         all.sort_by_cached_key(|(_, plans)| Reverse(worth(plans)));
         self.bytes = 0;
-        for (key, plans) in all {
+        for (key, plans) in by_turns(all, |(key, plans)| (key.0, plans.bytes().max(MAX_BYTES / MAX_STATEMENTS))) {
             if self.statements.len() < MAX_STATEMENTS / 2 && self.bytes + plans.bytes() <= MAX_BYTES / 2 {
                 self.bytes += plans.bytes();
                 self.statements.insert(key, plans);

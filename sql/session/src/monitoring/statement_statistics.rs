@@ -2,6 +2,7 @@
 //!
 //! A session adds to the pending totals of its stripe. They are merged into the server's when they grow large, and before a read.
 
+use std::cmp::Reverse;
 use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
@@ -12,11 +13,12 @@ use alluvium_types::functions::system::information::StatementTotals;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::fair_share::by_turns;
 use super::plan_history::{PlanHistory, RecordedPlan, Uses};
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
-/// Statements in each. Beyond it, the half that has run least is forgotten.
+/// Statements in each. Beyond it, half is forgotten: the statements that have run least, of the roles that have the most.
 const MAX_STATEMENTS: usize = 320;
 /// The memory of the pending totals of a stripe, with their texts.
 const MAX_PENDING_BYTES: usize = 80 << 10;
@@ -138,15 +140,9 @@ impl StatementStatistics {
     fn merge(&self, key: Key, more: StatementTotals) {
         let mut shard = self.shards[more.id as usize % SHARDS].lock();
         if shard.len() >= MAX_STATEMENTS && !shard.contains_key(&key) {
-            let mut calls: Vec<i64> = shard.values().map(|totals| totals.calls).collect();
-            let (_, median, _) = calls.select_nth_unstable(MAX_STATEMENTS / 2);
-            let least = *median;
-            let mut room = MAX_STATEMENTS / 2;
-            shard.retain(|_, totals| {
-                let stays = totals.calls > least || room == 0;
-                room -= usize::from(!stays);
-                stays
-            });
+            let mut all: Vec<_> = shard.drain().collect();
+            all.sort_by_key(|(_, totals)| Reverse(totals.calls));
+            shard.extend(by_turns(all, |(key, _)| (key.0, 1)).into_iter().take(MAX_STATEMENTS / 2));
         }
         let Some(totals) = shard.get_mut(&key) else {
             shard.insert(key, more);
@@ -234,5 +230,16 @@ mod tests {
         let all = statistics.all();
         assert!(all.len() <= SHARDS * MAX_STATEMENTS, "{}", all.len());
         assert!(all.iter().any(|totals| &*totals.text == "SELECT often"));
+    }
+
+    #[test]
+    fn a_role_with_many_frequent_statements_loses_its_own() {
+        let statistics = StatementStatistics::default();
+        statistics.add(1, &Shaped::new("SELECT rare"), None, &call(1, 1.0, 1));
+        for number in 0..2 * SHARDS * MAX_STATEMENTS {
+            let shaped = Shaped::new(&format!("SELECT c{number}"));
+            (0..2).for_each(|_| _ = statistics.add(1, &shaped, None, &call(2, 1.0, 1)));
+        }
+        assert!(statistics.all().iter().any(|totals| &*totals.text == "SELECT rare"));
     }
 }

@@ -10,6 +10,7 @@ use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use crate::monitoring::fair_share::by_turns;
 use crate::monitoring::statement_statistics::Call;
 use crate::{Prepared, Server, Session};
 
@@ -74,17 +75,7 @@ impl Samples {
         if *bytes > MAX_SHARD_BYTES {
             let mut all: Vec<_> = statements.drain().collect();
             all.sort_by_key(|(_, kept)| Reverse(kept.iter().map(|sample| sample.spent_us).max()));
-            // A statement ranks by the bytes of its role's slower ones, so one role cannot push out the samples of the others.
-            let mut bytes_of_roles = HashMap::<u32, usize>::new();
-            let mut ranked = Vec::with_capacity(all.len());
-            for (key, kept) in all {
-                let of_role = bytes_of_roles.entry(key.0).or_default();
-                let rank = *of_role;
-                *of_role += bytes_of(&kept);
-                ranked.push((rank, key, kept));
-            }
-            ranked.sort_by_key(|(rank, ..)| *rank);
-            for (_, key, kept) in ranked.into_iter().rev() {
+            for (key, kept) in by_turns(all, |(key, kept)| (key.0, bytes_of(kept))).into_iter().rev() {
                 match *bytes > MAX_SHARD_BYTES / 2 {
                     true => *bytes -= bytes_of(&kept),
                     false => _ = statements.insert(key, kept),
