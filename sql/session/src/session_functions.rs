@@ -246,6 +246,10 @@ impl SessionFunctions for SessionContext {
         alluvium_executor::table::check_domain_by_oid(value, domain, context)
     }
 
+    fn checks_domains_of(&self, owner: u32) -> Result<bool> {
+        Ok(!self.frames.is_restoring() || self.catalog()?.acts_as(owner, self.role()))
+    }
+
     fn notice(&self, notice: SqlError) {
         self.notify(super::Severity::Notice, notice);
     }

@@ -104,6 +104,8 @@ fn definitions_run_code_only_as_their_owners() {
          CREATE POLICY p ON kept.t USING (c = '(2)'::kept.c); CREATE VIEW kept.v AS SELECT '(3)'::kept.c AS c;
          CREATE SEQUENCE kept.alarms; CREATE STATISTICS kept.s ON (id + ('(4)'::kept.c).x), (kept.guard(id)) FROM kept.t;
          ALTER STATISTICS kept.s OWNER TO keeper;
+         CREATE VIEW closed.of_superuser AS SELECT '(5)'::kept.c AS c;
+         CREATE TABLE closed.with_default (id int PRIMARY KEY DEFAULT ('(6)'::kept.c).x);
          CREATE TABLE closed.numbered (id serial PRIMARY KEY, customer int REFERENCES customers);
          ALTER TABLE kept.t OWNER TO keeper; ALTER VIEW kept.v OWNER TO keeper; ALTER TABLE closed.numbered OWNER TO keeper;
          ALTER DOMAIN kept.d OWNER TO keeper; ALTER TYPE kept.c OWNER TO keeper; ALTER FUNCTION kept.guard OWNER TO keeper",
@@ -111,6 +113,12 @@ fn definitions_run_code_only_as_their_owners() {
     run(import.target, "CREATE ROLE keeper SUPERUSER");
     import.fails(&START, &["error: ROLE keeper: owns objects, and is a superuser only at the target"]);
     run(import.target, "DROP ROLE keeper");
+    let warned = import.ctl(&["--check", "--unkeyed", "full"]);
+    assert!(
+        warned.contains("warning: closed.with_default: belongs to a superuser, as which code of keeper"),
+        "{warned}"
+    );
+    assert_eq!(warned.matches("belongs to a superuser").count(), 1, "{warned}");
     import.ctl(&START);
     let owners = "SELECT relname, relowner::regrole FROM pg_class
         WHERE relnamespace IN ('kept'::regnamespace, 'closed'::regnamespace) AND relkind <> 'c' ORDER BY relname COLLATE \"C\"";

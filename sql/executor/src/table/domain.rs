@@ -64,7 +64,7 @@ fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: 
             None => check_domain(value, domain.data_type, eval)?,
         }
     }
-    if domain.checks.is_empty() {
+    if domain.checks.is_empty() || !eval.session.checks_domains_of(found.owner)? {
         return Ok(());
     }
     let row = std::slice::from_ref(value);

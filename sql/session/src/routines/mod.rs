@@ -172,7 +172,10 @@ impl SessionContext {
             return Ok(());
         }
         let runner = Arc::clone(&self).routine_runner()?;
+        let is_restoring = self.frames.is_restoring();
         let _frame = self.enter_routine(None, &function.settings)?;
+        // The check reads the constants of the body, and is still a part of the statement that defines it.
+        let _restore = is_restoring.then(|| self.enter(crate::security::frames::FrameKind::Restore));
         let checked = Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function);
         match checked {
             // A dump creates routines before the keys that their ON CONFLICT needs.

@@ -42,6 +42,9 @@ pub(crate) enum FrameKind {
     EventTrigger(RunningEvent),
     /// Maintenance by a role without the rights of the table's owner. Names do not find the session's temporary objects.
     Delegated,
+    /// A statement under `alluvium.ddl_owner`. Its values have passed their domains at their source, so it runs no constraint of a
+    /// domain whose owner would gain rights by that. The routines and triggers that it calls are ordinary ones.
+    Restore,
     /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
     Restricted {
         /// The role that has defined the expressions.
@@ -64,6 +67,7 @@ struct FrameState {
     restriction: Option<usize>,
     is_confined: bool,
     is_delegated: bool,
+    is_restoring: bool,
     trigger_depth: usize,
     /// The position of the trigger whose transition tables can be named.
     transition: Option<usize>,
@@ -119,6 +123,11 @@ impl Frames {
     /// Whether a [`FrameKind::Delegated`] is running.
     pub fn is_delegated(&self) -> bool {
         self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_delegated)
+    }
+
+    /// Whether the running code is the statement of a [`FrameKind::Restore`].
+    pub fn is_restoring(&self) -> bool {
+        self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_restoring)
     }
 
     /// The value of `pg_trigger_depth()`.
@@ -214,8 +223,13 @@ impl SessionContext {
         let mut state = caller.map(|frame| frame.state.clone()).unwrap_or_default();
         let (outer_transition, mut trigger, mut hides_cursors) = (state.transition, None, false);
         state.is_apply = matches!(kind, FrameKind::Apply);
+        state.is_restoring &= matches!(kind, FrameKind::Delegated | FrameKind::Restricted { .. });
         let role = match kind {
             FrameKind::Apply => None,
+            FrameKind::Restore => {
+                state.is_restoring = true;
+                None
+            }
             FrameKind::Delegated => {
                 state.is_delegated = true;
                 None

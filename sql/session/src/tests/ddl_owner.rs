@@ -61,6 +61,40 @@ fn functions_get_only_the_rights_of_the_owner() {
 }
 
 #[test]
+fn a_domain_is_not_checked_with_more_rights_than_its_owner_has() {
+    let session = &mut restoring();
+    let setup = "CREATE DOMAIN d AS int CHECK (probe()); CREATE TYPE c AS (x d); CREATE TYPE r AS RANGE (subtype = d);
+        RESET alluvium.ddl_owner; CREATE ROLE other; CREATE DOMAIN above AS d; CREATE TYPE outside AS (x above);
+        CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE TYPE trusted AS (x positive);
+        CREATE FUNCTION first(d, int) RETURNS d RETURN $1; CREATE FUNCTION made() RETURNS d LANGUAGE plpgsql AS 'BEGIN RETURN 1; END';
+        SET app.probe = 'SELECT 1 / 0'";
+    run(session, setup);
+    let mut outcome = |owner: &str, statement: &str| {
+        let outcome = rows_and_tag(session, &format!("BEGIN; SET alluvium.ddl_owner = {owner}; {statement}"));
+        run(session, "ROLLBACK");
+        outcome.map(drop).map_err(|error| error.code().to_owned())
+    };
+    for statement in [
+        "CREATE VIEW v AS SELECT '(1)'::c",
+        "CREATE VIEW v AS SELECT '(1)'::outside",
+        "CREATE VIEW v AS SELECT '[1,2)'::r",
+        "CREATE TABLE t (a c DEFAULT '(1)')",
+        "CREATE POLICY p ON existing USING (('(1)'::c).x = a)",
+        "CREATE FUNCTION f(c DEFAULT '(1)') RETURNS int RETURN 1",
+        "CREATE FUNCTION f() RETURNS c BEGIN ATOMIC SELECT '(1)'::c; END",
+        "CREATE AGGREGATE g(int) (sfunc = first, stype = d, initcond = '1')",
+        "ALTER TABLE existing ADD CHECK (a::d > 0)",
+    ] {
+        assert_eq!(outcome("postgres", statement), Ok(()), "{statement}");
+        assert_eq!(outcome("other", statement), Ok(()), "{statement}");
+        assert_eq!(outcome("app", statement).unwrap_err(), "22012", "{statement}");
+    }
+    assert_eq!(outcome("app", "CREATE VIEW v AS SELECT '(0)'::trusted").unwrap_err(), "23514");
+    let in_routine = outcome("other", "ALTER TABLE existing ADD CHECK (made() > 0)");
+    assert_eq!(in_routine.unwrap_err(), "22012", "a routine must not get past a domain");
+}
+
+#[test]
 fn only_a_superuser_acts_for_an_owner() {
     let session = &mut restoring();
     let ordinary = &mut connect_as(&session.context.server, "app");

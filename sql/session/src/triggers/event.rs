@@ -33,7 +33,10 @@ impl Runner {
             let caller = self.context.role();
             let execute = || self.execute_with_event_triggers(caller, statement, source, variables);
             match self.context.ddl_owner()? {
-                Some(owner) => self.context.restricted(owner, execute),
+                Some(owner) => {
+                    let _frame = self.context.enter(FrameKind::Restore);
+                    self.context.restricted(owner, execute)
+                }
                 None => execute(),
             }
         })

@@ -149,6 +149,11 @@ pub trait SessionFunctions: Send + Sync {
     fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
         Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
     }
+    /// Whether the CHECK constraints of a domain with this owner are evaluated. They are not while a superuser restores the definitions
+    /// of a role whose rights that owner lacks.
+    fn checks_domains_of(&self, _owner: u32) -> Result<bool> {
+        Ok(true)
+    }
     /// The session's generator of random numbers, which `setseed` starts.
     fn generator(&self) -> Option<&Generator> {
         None
