@@ -25,6 +25,9 @@ use crate::{Oid, Sequence};
 const FIRST_BLOCK: u64 = 32;
 /// Values reserved at most.
 const LAST_BLOCK: u64 = 4096;
+/// The states beyond which all idle ones are forgotten. A sequence that is rolled back keeps its stored position, so nothing else
+/// would free its state.
+const MAX_STATES: usize = if cfg!(test) { 1 << 8 } else { 1 << 16 };
 
 /// Shared state of one sequence.
 #[derive(Default)]
@@ -209,6 +212,11 @@ impl Sequences {
             if states.get(&state).is_some_and(|known| Arc::strong_count(known) == 1) {
                 states.remove(&state);
             }
+        }
+        if states.len() > MAX_STATES {
+            // SETVAL must still be able to close a run that a session has.
+            let has_run = |state: &State| state.run.as_ref().is_some_and(|run| Arc::strong_count(run) > 1);
+            states.retain(|_, known| Arc::strong_count(known) > 1 || has_run(&known.lock()));
         }
         self.pruning.done(states.len());
     }
@@ -426,5 +434,50 @@ fn decode(bytes: &[u8]) -> Result<SequencePosition> {
             Ok(SequencePosition { last_value: i64::from_be_bytes(*value), is_called: *called == 1 })
         }
         _ => Err(SqlError::new(SqlState::DATA_CORRUPTED, format!("sequence value is damaged: {bytes:02x?}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_base::testing::MemoryStore;
+    use alluvium_types::DataType;
+
+    use super::*;
+
+    fn sequence(oid: Oid) -> Sequence {
+        Sequence {
+            oid,
+            schema: 0,
+            name: String::new(),
+            owner: 0,
+            data_type: DataType::INT8,
+            start: 1,
+            increment: 1,
+            min: 1,
+            max: i64::MAX,
+            cache: 1,
+            cycle: false,
+            owned_by: None,
+            identity: false,
+            state: oid.into(),
+            privileges: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn idle_states_are_forgotten_and_repeat_no_value() {
+        let store = MemoryStore::default();
+        let sequences = Sequences::new();
+        let next = |oid, session: &mut SequenceSession| {
+            sequences.nextval(&store, store.catalog_tree(), &sequence(oid), session).unwrap()
+        };
+        let busy = &mut SequenceSession::default();
+        assert_eq!(next(0, busy), 1);
+        for oid in 1..=8 * MAX_STATES as Oid {
+            assert_eq!(next(oid, &mut SequenceSession::default()), 1);
+            assert!(sequences.states_in_memory() <= 2 * MAX_STATES);
+        }
+        assert!(next(1, &mut SequenceSession::default()) > 1);
+        assert_eq!(next(0, &mut SequenceSession::default()), 2, "a session still has its run");
     }
 }
