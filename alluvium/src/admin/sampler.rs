@@ -100,6 +100,9 @@ fn publish_oids(all: &[Arc<Observed>]) {
     if let Some(least) = catalogs().filter_map(|catalogs| catalogs.remaining_oids()).min() {
         metrics::gauge!("alluvium_oids_remaining").set(least as f64);
     }
+    if let Some(least) = catalogs().filter_map(|catalogs| catalogs.remaining_unique_oids()).min() {
+        metrics::gauge!("alluvium_unique_oids_remaining").set(least as f64);
+    }
     if let Some(least) = catalogs().map(|catalogs| catalogs.temporary().remaining_oids()).min() {
         metrics::gauge!("alluvium_temporary_oids_remaining").set(least as f64);
     }

@@ -73,6 +73,7 @@ pub use descriptor::{
 pub use extension::ExtensionMember;
 pub use functions::definition::Constraint;
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
+pub use persistence::catalog_oids::OidUse;
 pub use relations::inheritance::{
     BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,
     PartitionSet, PartitionStrategy, RangeValue,

@@ -17,13 +17,13 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::read_mostly::ReadMostly;
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 use alluvium_base::supervision::unsupervised;
-use alluvium_storage::Lsn;
+use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::persistence::catalog_oids::{CatalogOids, TakenOids};
+use super::persistence::catalog_oids::{CatalogOids, OidUse, Request, TakenOids};
 use super::persistence::counter::LargeObjectOids;
 use super::persistence::object::{Object, ObjectKey, decode_row};
 use super::persistence::transaction_number::TransactionNumbers;
@@ -125,7 +125,7 @@ impl CatalogChanges {
         self.pinned.is_some() || self.past.is_some()
     }
 
-    /// Whether the transaction has taken an OID of work that was rolled back. State that outlasts a rollback may still be kept for it.
+    /// Whether the transaction has taken an OID that another object may have had. State that outlasts that object may still be kept for it.
     pub fn has_reused_oids(&self) -> bool {
         self.oids.has_reused()
     }
@@ -307,10 +307,10 @@ impl CatalogManager {
     fn permanent_catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<Arc<Catalog>> {
         let committed = self.committed(database)?;
         if let Some(past) = &changes.past {
-            return Ok(past.with_rights_of(&committed));
+            return past.with_rights_of(&committed);
         }
         if let Some(pinned) = &mut changes.pinned {
-            return Ok(pinned.with_rights_of(&committed));
+            return pinned.with_rights_of(&committed);
         }
         if changes.is_empty() {
             return Ok(committed);
@@ -335,10 +335,14 @@ impl CatalogManager {
         Ok(catalog)
     }
 
-    /// An OID for a new object of a transaction. No committed object has ever had it. 54000 if none is left for the role.
-    pub fn take_oid(&self, catalog: &Catalog, changes: &mut CatalogChanges, role: Oid) -> Result<Oid> {
+    /// An OID for a new object of a transaction. 54000 if none is left for the role.
+    pub fn take_oid(&self, catalog: &Catalog, changes: &mut CatalogChanges, role: Oid, usage: OidUse) -> Result<Oid> {
         let mark = changes.mark();
-        self.oids.take((&*self.store, catalog.counters()), &mut changes.oids, mark, catalog.is_superuser(role))
+        self.oids.take(&self.request(catalog.counters(), usage, catalog.is_superuser(role)), &mut changes.oids, mark)
+    }
+
+    fn request(&self, counters: TreeId, usage: OidUse, is_superuser: bool) -> Request<'_> {
+        Request { store: &*self.store, counters, temporary: &self.temporary, usage, is_superuser }
     }
 
     /// Makes the OIDs of a transaction outlast a restart. It must be called before a catalog row is written.
@@ -352,12 +356,17 @@ impl CatalogManager {
         self.reserve_oids(catalog, changes)
     }
 
-    /// The number of OIDs that are left for permanent objects, if it is known without a wait.
+    /// The number of OIDs that permanent objects can take before the counter wraps, if it is known without a wait.
     pub fn remaining_oids(&self) -> Option<u64> {
         self.oids.remaining()
     }
 
-    /// An OID that is used for good, outside any transaction.
+    /// The number of OIDs that are left for roles, databases and subscriptions, once one has been created after a wrap.
+    pub fn remaining_unique_oids(&self) -> Option<u64> {
+        self.oids.remaining_unique()
+    }
+
+    /// A unique OID, outside any transaction.
     pub fn allocate_oid(&self) -> Result<Oid> {
         let counters = self.cached.read(|cached| cached.values().next().map(|catalog| catalog.counters()));
         let counters = match counters {
@@ -366,7 +375,7 @@ impl CatalogManager {
         };
         let stored = (&*self.store, counters);
         let mut taken = TakenOids::default();
-        let oid = self.oids.take(stored, &mut taken, 0, true)?;
+        let oid = self.oids.take(&self.request(counters, OidUse::Unique, true), &mut taken, 0)?;
         self.oids.reserve(stored, &mut taken)?;
         Ok(oid)
     }

@@ -148,7 +148,7 @@ impl DdlTransaction<'_> {
         let oid = self.allocate_oid_in(schema)?;
         let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
         let owner = table.map_or(self.context.creator, |table| table.owner);
-        // A sequence that was rolled back may have left a position under this OID.
+        // An earlier sequence may have left a position under this OID.
         let may_be_reused = !self.is_temporary(schema) && self.context.changes.lock().has_reused_oids();
         let state = if may_be_reused { self.context.manager.allocate_sequence_state()? } else { u64::from(oid) };
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;

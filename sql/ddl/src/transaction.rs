@@ -9,7 +9,8 @@ use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{
-    Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
+    Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX,
+    Table,
 };
 use alluvium_planner::binder::existing_built_in_type;
 use alluvium_syntax::ast::{self, RoleSpec, TypeName};
@@ -253,8 +254,17 @@ impl<'a> DdlTransaction<'a> {
 
     /// An OID for an object of a kind that is never temporary. See [`DdlTransaction::allocate_oid_in`].
     pub fn allocate_oid(&self) -> Result<Oid> {
+        self.take_oid(OidUse::Ordinary)
+    }
+
+    /// An OID for a role, a database or a subscription. These can be used up, so the privilege to create the object must be checked first.
+    pub fn allocate_unique_oid(&self) -> Result<Oid> {
+        self.take_oid(OidUse::Unique)
+    }
+
+    fn take_oid(&self, usage: OidUse) -> Result<Oid> {
         self.require_primary()?;
-        self.context.manager.take_oid(&self.catalog, &mut self.context.changes.lock(), self.context.role)
+        self.context.manager.take_oid(&self.catalog, &mut self.context.changes.lock(), self.context.role, usage)
     }
 
     /// Locks an object by OID until the transaction ends.

@@ -1,7 +1,7 @@
 //! The stored counters of OIDs, and the allocator of those of large objects. An OID is reserved in the counters tree before a commit uses it.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::Store;
+use alluvium_base::store::{Statement, Store};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -25,6 +25,11 @@ impl Counter {
     /// Reserves the OIDs below `end`. A commit that uses one of them comes later in the log.
     pub fn write(&self, store: &dyn Store, counters: TreeId, end: Oid) -> Result<()> {
         store.put_immediate(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes())).map(drop)
+    }
+
+    /// Sets it as a part of a transaction.
+    pub fn put(&self, statement: &Statement, counters: TreeId, end: Oid) -> Result<()> {
+        statement.put(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes()))
     }
 }
 

@@ -7,5 +7,6 @@ pub mod large_object;
 pub mod ledger;
 mod number_block;
 pub mod object;
+pub mod oid_cycle;
 pub(crate) mod statistics;
 pub mod transaction_number;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::datum_codec::{decode_datum, encode_datum};
+use super::oid_cycle::OidCycle;
 use super::statistics::StoredStatistics;
 use crate::relations::extended_statistics::StatisticsObject;
 use crate::stored::Definition;
@@ -57,12 +58,13 @@ pub enum ObjectKind {
     SystemSettings = 61,
     LargeObjects = 62,
     BuiltInAcl = 63,
+    OidCycle = 64,
 }
 
 const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
 
 impl ObjectKind {
-    const ALL: [ObjectKind; 24] = {
+    const ALL: [ObjectKind; 25] = {
         use ObjectKind::*;
         [
             Counters,
@@ -89,6 +91,7 @@ impl ObjectKind {
             SystemSettings,
             LargeObjects,
             BuiltInAcl,
+            OidCycle,
         ]
     };
 
@@ -178,6 +181,7 @@ pub enum Object {
     SystemSettings(crate::SystemSettings),
     /// The tree of a database's large objects.
     LargeObjects(TreeId),
+    OidCycle(OidCycle),
 }
 
 impl Object {
@@ -206,6 +210,7 @@ impl Object {
             Object::StoreAcl(object) => ObjectKey::new(ObjectKind::StoreAcl, 0, object.oid),
             Object::BuiltInAcl(acl) => built_in_acl_key(database, acl),
             Object::SystemSettings(_) => ObjectKey::new(ObjectKind::SystemSettings, 0, 0),
+            Object::OidCycle(_) => OidCycle::key(),
             Object::LargeObjects(_) => ObjectKey::new(ObjectKind::LargeObjects, database, 0),
             Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
         }
@@ -234,6 +239,7 @@ impl Object {
             Object::Subscription(object) => serde_json::to_vec(object),
             Object::EventTrigger(object) => serde_json::to_vec(object),
             Object::BuiltInAcl(object) => serde_json::to_vec(object),
+            Object::OidCycle(object) => serde_json::to_vec(object),
             Object::StoreAcl(object) => serde_json::to_vec(object),
             Object::SystemSettings(object) => serde_json::to_vec(object),
             Object::Cast(object) => serde_json::to_vec(object),
@@ -260,6 +266,11 @@ pub fn comment_key(database: Oid, class: Oid, object: Oid, sub: i32) -> ObjectKe
 /// The key of the privileges on a built-in object.
 pub fn built_in_acl_key(database: Oid, acl: &crate::BuiltInAcl) -> ObjectKey {
     ObjectKey { object: acl.oid, ..ObjectKey::new(ObjectKind::BuiltInAcl, database, acl.kind.class()) }
+}
+
+/// The JSON of a row's value, after its version and length.
+pub(super) fn body_of(bytes: &[u8]) -> &[u8] {
+    bytes.get(5..).unwrap_or_default()
 }
 
 /// Reads a row.
@@ -301,6 +312,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Subscription => Object::Subscription(parse(key, body)?),
         ObjectKind::EventTrigger => Object::EventTrigger(parse(key, body)?),
         ObjectKind::BuiltInAcl => Object::BuiltInAcl(parse(key, body)?),
+        ObjectKind::OidCycle => Object::OidCycle(parse(key, body)?),
         ObjectKind::StoreAcl => Object::StoreAcl(parse(key, body)?),
         ObjectKind::SystemSettings => Object::SystemSettings(parse(key, body)?),
         ObjectKind::LargeObjects => Object::LargeObjects(TreeId(PageNo(parse(key, body)?))),

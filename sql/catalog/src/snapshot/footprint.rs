@@ -130,6 +130,7 @@ impl Catalog {
             | Object::StoreAcl(_)
             | Object::BuiltInAcl(_)
             | Object::LargeObjects(_)
+            | Object::OidCycle(_)
             | Object::SystemSettings(_) => NO_OWNER,
         }
     }

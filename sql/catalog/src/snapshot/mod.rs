@@ -39,6 +39,8 @@ pub struct Catalog {
     version: u64,
     database: Oid,
     counters: TreeId,
+    /// See [`crate::persistence::oid_cycle`].
+    pub(crate) oid_cycle: u64,
     databases: SharedMap<Oid, Arc<Database>>,
     roles: SharedMap<Oid, Arc<Role>>,
     schemas: SharedMap<Oid, Arc<Schema>>,
@@ -271,6 +273,7 @@ impl Catalog {
             Object::Publication(object) => _ = self.publications.insert(object.oid, Arc::new(object)),
             Object::StoreAcl(acl) => _ = self.store_acls.insert(acl.oid, Arc::new(acl)),
             Object::BuiltInAcl(acl) => self.built_in_acls.insert(acl),
+            Object::OidCycle(cycle) => self.oid_cycle = cycle.number,
             Object::LargeObjects(tree) => self.large_objects = Some(tree),
             Object::SystemSettings(settings) => self.system_settings = Arc::new(settings),
             Object::Subscription(object) => _ = self.subscriptions.insert(object.oid, Arc::new(object)),
@@ -306,7 +309,7 @@ impl Catalog {
         }
         match key.kind {
             ObjectKind::Collation => _ = self.user_collations.remove(&oid),
-            ObjectKind::Counters => {}
+            ObjectKind::Counters | ObjectKind::OidCycle => {}
             ObjectKind::Database => _ = self.databases.remove(&oid),
             ObjectKind::Role => _ = self.roles.remove(&oid),
             ObjectKind::Schema => {

@@ -12,6 +12,7 @@
 //! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001 | 40001 |
 //! | the same rows in new trees: another primary key | use the old trees | 40001 |
 //! | rows computed anew: ALTER TYPE, a volatile default, REFRESH | 40001 | 40001 |
+//! | new trees, and the OID counter has wrapped | 40001 | 40001 |
 //!
 //! The transaction's own DDL works on the newest rows. Its indexes and keys are treated alike if those differ from the
 //! snapshot's. Rows that it has computed anew are its own writes.
@@ -25,6 +26,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use crate::persistence::oid_cycle::OidCycle;
 use crate::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
 
 /// The descriptors that a transaction has compared with its snapshot, with the results.
@@ -163,6 +165,10 @@ impl Comparison<'_> {
             _ if is_own(now.tree) => return Ok(Visibility::Current),
             _ => return Ok(empty()),
         };
+        // The OID may have belonged to another table, whose rows this one's rights must not open.
+        if then.tree != now.tree && self.has_counter_wrapped(&past)? {
+            return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
+        }
         // The transaction's own DETACH is no conflict.
         let committed = self.committed.table(now.oid).map_or(0, |table| table.inheritance.detachments);
         if then.inheritance.detachments < committed {
@@ -191,6 +197,12 @@ impl Comparison<'_> {
             return Ok(empty());
         }
         Ok(Visibility::OldTrees(Arc::new(over_old_trees(now, &then))))
+    }
+
+    /// Whether the OID counter has begun another cycle since the snapshot.
+    fn has_counter_wrapped(&self, past: &store::Statement) -> Result<bool> {
+        let row = past.get(self.store.catalog_tree(), &OidCycle::key().encode())?;
+        Ok(OidCycle::of_row(row.as_deref())?.number < self.committed.oid_cycle)
     }
 
     /// Whether no commit has changed a table's rows since the snapshot. The transaction's DDL has locked out writers.

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
 use parking_lot::Mutex;
 
 use super::pinned::{update_cluster, update_privileges};
@@ -32,10 +33,12 @@ impl PastCatalog {
     }
 
     /// The catalog, with the rights of `today`. The same `Arc` comes back as long as nothing has changed.
-    pub(crate) fn with_rights_of(&self, today: &Catalog) -> Arc<Catalog> {
+    /// 72000 if the OID counter has wrapped since.
+    pub fn with_rights_of(&self, today: &Catalog) -> Result<Arc<Catalog>> {
+        self.then.require_cycle_of(today)?;
         let mut known = self.known.lock();
         if let Some((_, catalog)) = known.as_ref().filter(|(version, _)| *version >= today.version()) {
-            return catalog.clone();
+            return Ok(catalog.clone());
         }
         let (then, mut catalog) = (&*self.then, Catalog::clone(&self.then));
         update_cluster(&mut catalog, then, today);
@@ -43,7 +46,7 @@ impl PastCatalog {
         restrict_relations(&mut catalog, then, today);
         update_routines(&mut catalog, then, today);
         catalog.past = Some(update_policies(&mut catalog, then, today).into());
-        known.insert((today.version(), Arc::new(catalog))).1.clone()
+        Ok(known.insert((today.version(), Arc::new(catalog))).1.clone())
     }
 }
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use crate::persistence::object::{Object, ObjectKey, ObjectKind};
 use crate::{Catalog, Database, Grant, Role, Schema, Sequence, Table, View};
 
@@ -21,14 +23,16 @@ impl PinnedCatalog {
     }
 
     /// The catalog, with the rights of `newest`. The same `Arc` comes back as long as nothing has changed.
-    pub(crate) fn with_rights_of(&mut self, newest: &Catalog) -> Arc<Catalog> {
+    /// 72000 if the OID counter has wrapped since.
+    pub(crate) fn with_rights_of(&mut self, newest: &Catalog) -> Result<Arc<Catalog>> {
+        self.catalog.require_cycle_of(newest)?;
         if self.rights_version < newest.version() {
             let mut catalog = Catalog::clone(&self.catalog);
             update_cluster(&mut catalog, &self.catalog, newest);
             update_privileges(&mut catalog, &self.catalog, newest);
             *self = Self { catalog: Arc::new(catalog), rights_version: newest.version() };
         }
-        self.catalog.clone()
+        Ok(self.catalog.clone())
     }
 }
 

@@ -23,6 +23,7 @@ pub use self::oids::is_temporary_oid;
 use self::oids::{Blocks, Lease};
 use self::ownership::{Ownership, Transfer};
 use crate::persistence::object::{ObjectKey, ObjectKind};
+use crate::persistence::oid_cycle::add_oids_of_row;
 use crate::relations::analyses::Analyses;
 use crate::relations::sequence::TemporarySequences;
 use crate::{Catalog, CatalogChanges, Charge, Oid};
@@ -74,6 +75,15 @@ impl TemporaryRegistry {
     /// The number of OIDs for temporary objects that no session has leased.
     pub fn remaining_oids(&self) -> u64 {
         self.blocks.lock().remaining_oids()
+    }
+
+    /// The OIDs that temporary objects refer to. A session learns of the end of such an object only at its next statement.
+    pub(crate) fn used_oids(&self) -> Vec<Oid> {
+        let mut oids = Vec::new();
+        for row in self.rows.lock().iter().filter_map(Weak::upgrade) {
+            add_oids_of_row(row.key, &row.value, &mut oids);
+        }
+        oids
     }
 
     fn register(&self, row: &Arc<Row>) {

@@ -184,7 +184,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     if work.catalog.database_by_name(&name).is_some() {
         return Err(duplicate(&name));
     }
-    let mut database = Database::new(work.allocate_oid()?, name, work.context.role);
+    let mut database = Database::new(work.allocate_unique_oid()?, name, work.context.role);
     let template = template(work, &statement.options)?;
     if let Some(template) = &template {
         database.locale = template.locale.clone();

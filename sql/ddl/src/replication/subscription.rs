@@ -108,7 +108,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
     let (name, options) = (&statement.name.name, create_options(statement)?);
     let connects = SubscriptionSteps::of_create(&options)?.refresh;
     let mut subscription = Subscription {
-        oid: work.allocate_oid()?,
+        oid: 0,
         database: work.context.database,
         name: name.clone(),
         owner: work.context.role,
@@ -138,6 +138,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
     }
     work.require_superuser_or(|_| false, "must be superuser to create subscriptions")?;
     work.claim_standalone_name::<Subscription>(name)?;
+    subscription.oid = work.allocate_unique_oid()?;
     change_publications(&mut subscription, ListChange::Set, &statement.publications)?;
     if !connects {
         let command = "ALTER SUBSCRIPTION ... REFRESH PUBLICATION";

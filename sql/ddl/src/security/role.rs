@@ -24,7 +24,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> R
     if work.catalog.role_by_name(&name).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
     }
-    let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_oid()?, name) };
+    let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_unique_oid()?, name) };
     let (role, members) = options(work, &statement.options, plain)?;
     let creator = work.current_role()?;
     for (wanted, what) in

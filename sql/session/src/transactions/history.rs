@@ -138,6 +138,8 @@ impl Session {
         };
         self.context.require_read_history()?;
         let past = self.context.past(&text)?;
+        // A transaction must not be pinned to a catalog that it cannot use.
+        past.catalog.with_rights_of(&*self.context.server.catalogs.committed(self.context.database)?)?;
         let (isolation, read_only) = (Some(IsolationLevel::RepeatableRead), Some(true));
         self.set_transaction_modes(TransactionModes { isolation, read_only, deferrable: None })?;
         transaction(self).read_history(past.lsn)?;
