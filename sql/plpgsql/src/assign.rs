@@ -8,7 +8,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::containers::assign::{array_assignment, member_assignment};
-use alluvium_types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
+use alluvium_types::{Array, BaseType, DataType, Datum, Parts, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
 use crate::expression::in_query;
@@ -146,7 +146,7 @@ impl Interpreter<'_> {
             return self.assign_list(targets, row.drain(..).zip(columns.iter().map(|column| column.data_type)));
         };
         let shape = shape.get_or_insert_with(|| self.instance.shape_of(columns));
-        self.assign(variable, (Record::bounded(shape, std::mem::take(row))?, DataType::RECORD))
+        self.assign(variable, (Parts::of(std::mem::take(row))?.into_record(shape)?, DataType::RECORD))
     }
 
     /// Assigns a value to one target, or its fields to several.
@@ -203,7 +203,7 @@ fn with_field(row: &Datum, shape: &Arc<RowType>, at: usize, value: Datum) -> Res
     };
     values.resize(shape.columns.len(), Datum::Null);
     values[at] = value;
-    Record::bounded(shape, values)
+    Parts::of(values)?.into_record(shape)
 }
 
 /// `whole`, with the part that `steps` lead to replaced.

@@ -8,7 +8,7 @@ use alluvium_executor::table::check_domain;
 use alluvium_planner::binder::scalar_function;
 use alluvium_types::cast::{CastContext, can_cast, cast};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{DataType, Datum, Record, RowType, text};
+use alluvium_types::{DataType, Datum, Parts, Record, RowType, text};
 
 use crate::interpreter::Typed;
 
@@ -58,12 +58,12 @@ pub(crate) fn fields_of(record: &Record) -> impl Iterator<Item = Typed> {
 
 /// A row of a type from values by position. Missing ones are NULL, and further ones are left out.
 pub(crate) fn fit_row(mut values: impl Iterator<Item = Typed>, to: &Arc<RowType>, eval: &EvalContext) -> Result<Datum> {
-    let mut fields = Vec::with_capacity(to.columns.len());
+    let mut fields = Parts::with_capacity(to.columns.len())?;
     for (_, data_type) in &to.columns {
         let (value, from) = values.next().unwrap_or(NULL);
-        fields.push(convert(value, from, *data_type, eval)?);
+        fields.push(convert(value, from, *data_type, eval)?)?;
     }
-    Record::bounded(to, fields)
+    fields.into_record(to)
 }
 
 /// NULL, before it has a type.

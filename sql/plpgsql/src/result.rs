@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_executor::table::check_domain;
 use alluvium_syntax::ast::{PlQueryId, PlResult, PlRows};
-use alluvium_types::{DataType, Datum, Record, Row, RowType};
+use alluvium_types::{DataType, Datum, Parts, Record, Row, RowType};
 
 use crate::RoutineKind;
 use crate::convert::{check_structure, convert, fields_of, fit_row};
@@ -77,7 +77,7 @@ impl Interpreter<'_> {
             Some(row_type) => fit_row(values, row_type, self.eval()),
             None => {
                 let (values, types): (Vec<_>, Vec<_>) = values.unzip();
-                Record::bounded(&Arc::new(RowType::anonymous(types)), values)
+                Parts::of(values)?.into_record(&Arc::new(RowType::anonymous(types)))
             }
         }
     }

@@ -21,6 +21,9 @@
 //! - A value has a bounded size and depth, with shared parts counted each time (`sql/types/src/value/limit.rs`).
 //!   `FunctionRef::call`, casts, constructors and aggregates check their results, so comparing, hashing and encoding
 //!   need no checks.
+//! - Code that makes a value for each field or element collects them in `Parts`, which adds up their sizes and polls
+//!   (`sql/types/src/value/parts.rs`). Input functions and casts also poll after each large value, so no loop over them
+//!   can outrun the interrupt.
 //! - Text is UTF-8, and a `Datum` orders it by its bytes. Another collation is an ICU4X sort key that carries its text
 //!   (`sql/types/src/collation/`). Single-byte client encodings are converted on input and output
 //!   (`sql/types/src/text/encoding/mod.rs`).
@@ -64,5 +67,7 @@ pub use scalars::network::Inet;
 pub use scalars::tid::{INVALID_TID, TidAliases, row_key_of_tid, row_keys_between_tids, tid_of_row, tid_with_revision};
 pub use value::datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
 pub(crate) use value::identity::rows_identical;
+pub use value::limit::check_wide_row;
 pub use value::order::{compare_floats, without_blanks};
+pub use value::parts::Parts;
 pub use value::search_key::{Place, SearchEnd, SearchFit, place, search_fit};

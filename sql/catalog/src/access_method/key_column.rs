@@ -28,7 +28,7 @@ impl KeyColumn {
     pub fn encode(&self, value: &Datum, out: &mut Vec<u8>) -> Result<()> {
         match &self.collator {
             None => encode_key(value, self.data_type, self.order, out),
-            Some(collator) => encode_key(&collator.index_key(value), key_type(self.data_type), self.order, out),
+            Some(collator) => encode_key(&collator.index_key(value)?, key_type(self.data_type), self.order, out),
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision;
 use alluvium_types::Datum;
 
 /// Order of two values that are not NULL and of one type; integers may differ in width.
@@ -12,5 +14,15 @@ pub(crate) fn compare(a: &Datum, b: &Datum) -> Ordering {
         (Datum::Int8(a), Datum::Int8(b)) => a.cmp(b),
         (Datum::Text(a), Datum::Text(b)) => a.as_bytes().cmp(b.as_bytes()),
         _ => a.compare(b),
+    }
+}
+
+/// [`compare`] for a term of an expression. An expression can have any number of terms, and each may read a large value.
+#[inline]
+pub(crate) fn compare_polled(a: &Datum, b: &Datum) -> Result<Ordering> {
+    match (a, b) {
+        (Datum::Int4(a), Datum::Int4(b)) | (Datum::Date(a), Datum::Date(b)) => Ok(a.cmp(b)),
+        (Datum::Int8(a), Datum::Int8(b)) => Ok(a.cmp(b)),
+        _ => supervision::poll().map(|()| compare(a, b)),
     }
 }

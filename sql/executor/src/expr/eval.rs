@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::{FunctionRef, Intrinsic};
-use alluvium_types::{Array, DataType, Datum, Record, cast};
+use alluvium_types::{Array, DataType, Datum, Parts, cast};
 use smallvec::SmallVec;
 
-use super::{Arithmetic, CompiledExpr, compare};
+use super::{Arithmetic, CompiledExpr, compare_polled};
 use crate::Context;
 
 impl CompiledExpr {
@@ -85,7 +85,7 @@ impl CompiledExpr {
                     let value = arg.eval(row, cx)?;
                     let better = !value.is_null()
                         && (best.is_null() || {
-                            let order = compare(&value, &best);
+                            let order = compare_polled(&value, &best)?;
                             if *greatest { order.is_gt() } else { order.is_lt() }
                         });
                     if better {
@@ -103,8 +103,7 @@ impl CompiledExpr {
             }
             CompiledExpr::Subscript { array, indexes } => subscript(array, indexes, row, cx),
             CompiledExpr::Record { fields, row_type } => {
-                let fields = fields.iter().map(|field| field.eval(row, cx)).collect::<Result<Vec<_>>>()?;
-                Record::bounded(row_type, fields)
+                Parts::collect(fields.iter().map(|field| field.eval(row, cx)))?.into_record(row_type)
             }
             CompiledExpr::Subquery(subquery) => subquery.eval(row, cx),
             CompiledExpr::Compare { .. }
@@ -144,7 +143,7 @@ impl CompiledExpr {
                 if left.is_null() || right.is_null() {
                     return Ok(None);
                 }
-                Ok(Some(comparison.holds(compare(left, right))))
+                Ok(Some(comparison.holds(compare_polled(left, right)?)))
             }
             CompiledExpr::And(args) => junction(args, false, row, cx),
             CompiledExpr::Or(args) => junction(args, true, row, cx),
@@ -160,6 +159,7 @@ impl CompiledExpr {
             CompiledExpr::Distinct { left, right, negated } => {
                 let left = left.eval(row, cx)?;
                 let right = right.eval(row, cx)?;
+                left.poll_if_large()?;
                 Ok(Some((left == right) == *negated))
             }
             CompiledExpr::InList { inner, list, negated } => {
@@ -169,7 +169,7 @@ impl CompiledExpr {
                     let item = item.eval(row, cx)?;
                     if value.is_null() || item.is_null() {
                         answer = None;
-                    } else if compare(&value, &item).is_eq() {
+                    } else if compare_polled(&value, &item)?.is_eq() {
                         answer = Some(true);
                         break;
                     }
@@ -177,10 +177,13 @@ impl CompiledExpr {
                 Ok(answer.map(|found| found != *negated))
             }
             CompiledExpr::InConstants { inner, list, negated } => {
-                Ok(list.contains(inner.eval(row, cx)?).map(|found| found != *negated))
+                let value = inner.eval(row, cx)?;
+                value.poll_if_large()?;
+                Ok(list.contains(value).map(|found| found != *negated))
             }
             CompiledExpr::InOnce { inner, source, slot, negated } => {
                 let value = inner.eval(row, cx)?;
+                value.poll_if_large()?;
                 let Some(list) = cx.list(*slot, || source.read(cx))? else { return Ok(None) };
                 Ok(list.contains(value).map(|found| found != *negated))
             }

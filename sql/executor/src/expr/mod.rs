@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use alluvium_types::functions::{Comparison, FunctionRef};
 use alluvium_types::{DataType, Datum, RowType};
-pub(crate) use compare::compare;
+pub(crate) use compare::{compare, compare_polled};
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
 pub(super) use subquery::{CompiledSubqueryKind, SubqueryCode, SubqueryState};

@@ -132,7 +132,7 @@ pub(super) fn eval_into(codes: &[CompiledExpr], row: &[Datum], cx: &Context, out
     for code in codes {
         out.push(code.eval(row, cx)?);
     }
-    Ok(())
+    alluvium_types::check_wide_row(out)
 }
 
 /// True without a condition. A row that fails is counted as removed.

@@ -163,7 +163,11 @@ impl KeyCondition {
         let compared = |with: &KeyComparison, value: &Datum| -> Alternatives {
             let intervals = match set.collator(with.column) {
                 // The sort key has the declared type bytea, for which it needs no conversion.
-                Some(collator) => with.intervals(&collator.apply(value), key_type(types[with.column]), eval),
+                Some(collator) => match collator.apply(value) {
+                    Ok(key) => with.intervals(&key, key_type(types[with.column]), eval),
+                    // No partition is pruned, and the comparison itself reports the error.
+                    Err(_) => return any_key(),
+                },
                 None => with.intervals(value, types[with.column], eval),
             };
             intervals.into_iter().flatten().map(|interval| of_column(with.column, interval)).collect()

@@ -8,7 +8,7 @@ use alluvium_executor::table::check_domain;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::cast::{CastContext, can_cast, cast};
 use alluvium_types::functions::{EvalContext, Routine};
-use alluvium_types::{DataType, Datum, Record, Row, RowType};
+use alluvium_types::{DataType, Datum, Parts, Record, Row, RowType};
 
 /// The way in which a row of the last statement becomes a value of the result.
 pub(super) enum ResultForm {
@@ -112,7 +112,7 @@ impl ResultForm {
 
 /// A row of the call's type, if it has one.
 fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalContext) -> Result<Datum> {
-    let Some(wanted) = &call.row_type else { return Record::bounded(given, values) };
+    let Some(wanted) = &call.row_type else { return Parts::of(values)?.into_record(given) };
     let mismatch = |detail: String| {
         let message = "function return row and query-specified return row do not match";
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
@@ -122,13 +122,13 @@ fn convert_row(given: &Arc<RowType>, values: Row, call: &Routine, eval: &EvalCon
         let plural = if count == 1 { "" } else { "s" };
         return mismatch(format!("Returned row contains {count} attribute{plural}, but query expects {expected}."));
     }
-    let mut fields = Row::with_capacity(count);
+    let mut fields = Parts::with_capacity(count)?;
     for ((value, (_, from)), (_, to)) in values.into_iter().zip(&given.columns).zip(&wanted.columns) {
         if !is_assignable(*from, *to, eval) {
             let (from, to, at) = (from.name(eval), to.name(eval), fields.len() + 1);
             return mismatch(format!("Returned type {from} at ordinal position {at}, but query expects {to}."));
         }
-        fields.push(assign(value, *from, *to, eval)?);
+        fields.push(assign(value, *from, *to, eval)?)?;
     }
-    Record::bounded(wanted, fields)
+    fields.into_record(wanted)
 }

@@ -1,13 +1,11 @@
 //! Arrays: number of dimensions i32, whether there are NULLs i32, element type OID, (length i32, lower bound
 //! i32)*, then each element's length (-1 is NULL) and bytes. Records: column count, then OID, length, bytes.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::malformed;
 use crate::functions::EvalContext;
-use crate::{Array, DataType, Datum, Record};
+use crate::{Array, DataType, Datum, Parts, Record};
 
 pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
@@ -43,10 +41,8 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     if total > (rest.len() / 4) as u64 {
         return Err(malformed(data_type));
     }
-    let _reserved = crate::value::limit::reserve_elements(total as usize)?;
-    let mut elements = Vec::with_capacity(total as usize);
+    let mut elements = Parts::with_capacity(total as usize)?;
     for _ in 0..total {
-        alluvium_base::supervision::poll()?;
         let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
         rest = after;
         elements.push(match i32::from_be_bytes(*length) {
@@ -57,7 +53,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
                 rest = after;
                 super::decode(value, element.bare(), context)?
             }
-        });
+        })?;
     }
     if !rest.is_empty() {
         return Err(malformed(data_type));
@@ -65,7 +61,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     if elements.is_empty() {
         dimensions.clear();
     }
-    Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+    Ok(elements.into_array(element, dimensions))
 }
 
 pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
@@ -122,7 +118,7 @@ pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &Eval
         let message = format!("wrong number of columns: {count}, expected {expected}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
-    let mut values = Vec::with_capacity(expected);
+    let mut values = Parts::with_capacity(expected)?;
     for (number, (_, field_type)) in (1..).zip(&row_type.columns) {
         let oid = next(&mut rest)? as u32;
         if !is_acceptable(oid, *field_type) {
@@ -141,7 +137,7 @@ pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &Eval
             }
         };
         context.check_domain(&value, *field_type)?;
-        values.push(value);
+        values.push(value)?;
     }
-    if rest.is_empty() { Ok(Record::datum(&row_type, values)) } else { Err(malformed(data_type)) }
+    if rest.is_empty() { values.into_record(&row_type) } else { Err(malformed(data_type)) }
 }

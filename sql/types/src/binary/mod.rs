@@ -26,6 +26,7 @@ fn malformed(data_type: DataType) -> SqlError {
 /// Reads what a client sent for a value of the type; the modifier is applied as on assignment.
 pub fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let value = decode_bare(bytes, data_type, context)?;
+    value.poll_if_large()?;
     if context.encoding.is_foreign() && matches!(data_type.base, BaseType::Tsvector | BaseType::Tsquery) {
         foreign::require_ascii(&value, data_type, context)?;
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::supervision::Polled;
 
 use super::{CastContext, apply_modifier, cast_context};
 use crate::datetime::{
@@ -12,7 +11,7 @@ use crate::datetime::{
 };
 use crate::functions::EvalContext;
 use crate::json::Json;
-use crate::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, json, text};
+use crate::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, json, text};
 
 /// Converts a value from one type to another and fits it to the other's modifier. `explicit`: CAST syntax, which
 /// cuts text that is too long. NULL stays NULL.
@@ -22,6 +21,8 @@ pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context
     }
     let converted = if from.same_type(to) { value.clone() } else { convert(value, from, to, explicit, context)? };
     converted.check_limits()?;
+    value.poll_if_large()?;
+    converted.poll_if_large()?;
     if to.modifier < 0 || from == to { Ok(converted) } else { apply_modifier(converted, to, explicit) }
 }
 
@@ -35,14 +36,8 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     if (from.array || from.is_vector()) && to.array {
         let Datum::Array(array) = value else { return Err(cannot_cast(from, to)) };
         let (source, target) = (from.element().unwrap_or(from), to.element().unwrap_or(to));
-        let elements: Result<Vec<Datum>> = array
-            .elements
-            .iter()
-            .map_polled(|item| cast(item, source, target.bare(), explicit, context))
-            .map(Result::flatten)
-            .collect();
-        let array = Array { element: target, dimensions: array.dimensions.clone(), elements: elements? };
-        return Ok(Datum::Array(Arc::new(array)));
+        let elements = array.elements.iter().map(|item| cast(item, source, target.bare(), explicit, context));
+        return Ok(Parts::collect(elements)?.into_array(target, array.dimensions.clone()));
     }
     if let (Datum::Array(array), true) = (value, from.array && to.is_vector()) {
         if array.dimensions.len() > 1 || array.elements.iter().any(Datum::is_null) {

@@ -3,36 +3,36 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::supervision::Polled;
+use alluvium_base::memory;
 
 use crate::datetime::round_to_digits;
-use crate::{Array, BaseType, DataType, Datum, IntervalFields};
+use crate::{BaseType, DataType, Datum, IntervalFields, Parts};
 
 /// Fits a value of the type to its modifier. Text too long is cut by an explicit cast; on assignment only blanks
 /// may be cut, and other text is 22001.
 pub fn apply_modifier(value: Datum, data_type: DataType, explicit: bool) -> Result<Datum> {
-    let modifier = data_type.modifier;
-    if modifier < 0 {
+    if data_type.modifier < 0 {
         return Ok(value);
     }
+    let fitted = fit(value, data_type, explicit)?;
+    fitted.poll_if_large().map(|()| fitted)
+}
+
+#[inline]
+fn fit(value: Datum, data_type: DataType, explicit: bool) -> Result<Datum> {
+    let modifier = data_type.modifier;
     match (value, data_type.base) {
         (Datum::Array(array), _) if data_type.array => {
             let element = data_type.element().unwrap_or(data_type);
-            let elements: Result<Vec<Datum>> = array
-                .elements
-                .iter()
-                .map_polled(|item| apply_modifier(item.clone(), element, explicit))
-                .map(Result::flatten)
-                .collect();
-            let fitted = Array { element: array.element, dimensions: array.dimensions.clone(), elements: elements? };
-            Datum::Array(Arc::new(fitted)).within_limits()
+            let fitted = array.elements.iter().map(|item| apply_modifier(item.clone(), element, explicit));
+            Ok(Parts::collect(fitted)?.into_array(array.element, array.dimensions.clone()))
         }
         (Datum::Text(text), BaseType::Varchar) => {
             Ok(Datum::Text(limit(text, modifier - 4, explicit, "character varying")?))
         }
         (Datum::Bpchar(text), BaseType::Bpchar) => {
             let text = limit(text, modifier - 4, explicit, "character")?;
-            Ok(Datum::Bpchar(pad(text, modifier - 4)))
+            Ok(Datum::Bpchar(pad(text, modifier - 4)?))
         }
         (Datum::Numeric(value), BaseType::Numeric) => {
             // A value of the column's scale that is small enough is the common case.
@@ -78,12 +78,13 @@ fn limit(text: Arc<str>, characters: i32, explicit: bool, type_name: &str) -> Re
 /// Blanks are added by the piece: one character after another is what loading `char(n)` would spend its time on.
 const BLANKS: &str = "                                                                ";
 
-fn pad(text: Arc<str>, characters: i32) -> Arc<str> {
+fn pad(text: Arc<str>, characters: i32) -> Result<Arc<str>> {
     let wanted = characters.max(0) as usize;
     let present = if text.is_ascii() { text.len() } else { text.chars().count() };
     if present >= wanted {
-        return text;
+        return Ok(text);
     }
+    let _reserved = memory::reserve_value(text.len() + wanted - present)?;
     let mut padded = String::with_capacity(text.len() + wanted - present);
     padded.push_str(&text);
     let mut missing = wanted - present;
@@ -92,5 +93,5 @@ fn pad(text: Arc<str>, characters: i32) -> Arc<str> {
         padded.push_str(&BLANKS[..step]);
         missing -= step;
     }
-    padded.into()
+    Ok(padded.into())
 }

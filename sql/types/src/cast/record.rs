@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{CastContext, can_cast, cast};
 use crate::functions::EvalContext;
-use crate::{DataType, Datum, Record};
+use crate::{DataType, Datum, Parts, Record};
 
 /// The reason why a row does not fit a row type.
 #[derive(Clone, Copy, Debug)]
@@ -38,16 +38,16 @@ pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &E
         return Err(cannot_cast_record(to, FieldMismatch::Count(given, wanted), context));
     }
     let allowed = if explicit { CastContext::Explicit } else { CastContext::Assignment };
-    let mut values = Vec::with_capacity(wanted);
+    let mut values = Parts::with_capacity(wanted)?;
     for (at, ((value, from), (_, field_type))) in record.fields().zip(&row_type.columns).enumerate() {
         if !value.is_null() && !can_cast(from, *field_type, allowed) {
             return Err(cannot_cast_record(to, FieldMismatch::Type(at, from, *field_type), context));
         }
         let value = cast(value, from, *field_type, explicit, context)?;
         context.check_domain(&value, *field_type)?;
-        values.push(value);
+        values.push(value)?;
     }
-    Ok(Record::datum(&row_type, values))
+    values.into_record(&row_type)
 }
 
 /// The row of a table as one of its ancestor, whose columns it has under the same names.
@@ -57,5 +57,5 @@ pub(super) fn inherited_part(record: &Record, to: DataType, context: &EvalContex
         let at = record.row_type.columns.iter().position(|(own, _)| own == name);
         at.map(|at| record.values[at].clone()).ok_or_else(|| SqlError::internal("a row lacks an inherited column"))
     };
-    Ok(Record::datum(&row_type, row_type.columns.iter().map(value).collect::<Result<_>>()?))
+    Parts::collect(row_type.columns.iter().map(value))?.into_record(&row_type)
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::{memory, supervision};
 use bytes::Bytes;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
@@ -14,6 +15,9 @@ use crate::Datum;
 
 /// The version of the sort keys. Any release of ICU4X may change them, so an index records the version that built it.
 pub const VERSION: &str = "2.4.1";
+
+/// The longest text whose key is made without asking for its memory first.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// The order of a locale. Clones share it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -78,22 +82,42 @@ impl Collator {
     }
 
     /// Bytes that sort as a text does; `None` for any other value. They are ICU's sort key, which has no zero byte. A deterministic
-    /// collator appends a zero and the text.
-    pub fn key(&self, value: &Datum) -> Option<Bytes> {
+    /// collator appends a zero and the text. It fails only for a supervised statement: with 53200, or with its interrupt.
+    pub fn key(&self, value: &Datum) -> Result<Option<Bytes>> {
         let text: Cow<'_, str> = match value {
             Datum::Text(text) => Cow::Borrowed(text),
             Datum::Bpchar(text) => Cow::Borrowed(text.trim_end_matches(' ')),
             Datum::Citext(text) => Cow::Owned(text.to_lowercase()),
-            Datum::Collated(collated) => return Some(collated.key.clone()),
-            _ => return None,
+            Datum::Collated(collated) => return Ok(Some(collated.key.clone())),
+            _ => return Ok(None),
         };
-        let mut key = Vec::with_capacity(text.len() * 5 / 2 + 8);
+        let key_bytes = if text.len() <= PIECE_BYTES { text.len() * 5 / 2 + 8 } else { self.measure_key(&text)? };
+        // The library collects the later levels of a key in buffers of its own.
+        let _reserved = memory::reserve(2 * key_bytes)?;
+        let mut key = Vec::with_capacity(key_bytes);
         let Ok(()) = self.0.1.write_sort_key_to(&text, &mut key);
         if self.is_deterministic() {
             key.push(0);
             key.extend_from_slice(text.as_bytes());
         }
-        Some(key.into())
+        Ok(Some(key.into()))
+    }
+
+    /// The approximate size of the key of a long text. One character can have dozens of bytes in a key, and the library writes a key
+    /// in one step. So the keys of short pieces are made first, with a poll for each.
+    #[cold]
+    fn measure_key(&self, mut text: &str) -> Result<usize> {
+        let mut bytes = text.len();
+        let mut key = Vec::new();
+        while !text.is_empty() {
+            supervision::poll()?;
+            let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
+            key.clear();
+            let Ok(()) = self.0.1.write_sort_key_to(piece, &mut key);
+            bytes += key.len();
+            text = rest;
+        }
+        Ok(bytes)
     }
 
     /// The text in the key of a deterministic collator.

@@ -12,6 +12,8 @@ mod tests;
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::Polled;
 use bytes::Bytes;
 pub use collator::{Collator, VERSION};
 
@@ -53,46 +55,53 @@ impl Rule {
     }
 
     /// The value with each of its texts replaced by a [`Collated`].
-    pub fn apply(&self, value: &Datum) -> Datum {
+    pub fn apply(&self, value: &Datum) -> Result<Datum> {
         match (self, value) {
             (Self::Text(collator), _) => collator.apply(value),
-            (_, Datum::Array(array)) => map_elements(array, |element| self.apply(element)),
+            (_, Datum::Array(array)) => make_elements(array, |element| self.apply(element)),
             (Self::Row(rules), Datum::Record(record)) => {
-                let rule = |at: usize| rules.get(at).and_then(Option::as_ref);
-                let fields = record.values.iter().enumerate();
-                let fields = fields.map(|(at, field)| rule(at).map_or_else(|| field.clone(), |rule| rule.apply(field)));
-                Record::datum(&record.row_type, fields.collect())
+                let fields = record.values.iter().enumerate().map(|(at, field)| match rules.get(at) {
+                    Some(Some(rule)) => rule.apply(field),
+                    _ => Ok(field.clone()),
+                });
+                Ok(Record::datum(&record.row_type, fields.collect::<Result<_>>()?))
             }
-            _ => value.clone(),
+            _ => Ok(value.clone()),
         }
     }
 }
 
 impl Collator {
-    /// The value with each of its texts replaced by a [`Collated`]. Fields of type `name` keep their byte order.
-    pub fn apply(&self, value: &Datum) -> Datum {
+    /// The value with each of its texts replaced by a [`Collated`]. Fields of type `name` keep their byte order. Errors as for
+    /// [`Collator::key`].
+    pub fn apply(&self, value: &Datum) -> Result<Datum> {
         match value {
-            Datum::Array(array) => map_elements(array, |element| self.apply(element)),
+            Datum::Array(array) => make_elements(array, |element| self.apply(element)),
             Datum::Record(record) => {
                 let is_text = |of: DataType| !matches!(of.base, BaseType::Name | BaseType::InternalChar);
-                let fields =
-                    record.fields().map(|(field, of)| if is_text(of) { self.apply(field) } else { field.clone() });
-                Record::datum(&record.row_type, fields.collect())
+                let apply = |(field, of)| if is_text(of) { self.apply(field) } else { Ok(Datum::clone(field)) };
+                Ok(Record::datum(&record.row_type, record.fields().map(apply).collect::<Result<_>>()?))
             }
-            value => match self.key(value) {
+            value => Ok(match self.key(value)? {
                 Some(key) => Datum::Collated(Arc::new(Collated { key, value: value.clone(), rule: None })),
                 None => value.clone(),
-            },
+            }),
         }
     }
 
-    /// A text or an array of texts as an index stores it: a value of [`key_type`].
-    pub fn index_key(&self, value: &Datum) -> Datum {
+    /// A text or an array of texts as an index stores it: a value of [`key_type`]. Errors as for [`Collator::key`].
+    pub fn index_key(&self, value: &Datum) -> Result<Datum> {
         match value {
-            Datum::Array(array) => map_elements(array, |element| self.index_key(element)),
-            value => self.key(value).map_or(Datum::Null, Datum::Bytea),
+            Datum::Array(array) => make_elements(array, |element| self.index_key(element)),
+            value => Ok(self.key(value)?.map_or(Datum::Null, Datum::Bytea)),
         }
     }
+}
+
+/// The size limit of values does not apply here, because the keys of partition bounds must be made where nothing can fail.
+fn make_elements(array: &Array, make: impl Fn(&Datum) -> Result<Datum>) -> Result<Datum> {
+    let elements = array.elements.iter().map_polled(make).map(Result::flatten).collect::<Result<_>>()?;
+    Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions: array.dimensions.clone(), elements })))
 }
 
 /// The declared type of the sort keys of a type's values.

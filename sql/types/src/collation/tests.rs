@@ -17,9 +17,9 @@ fn a_deterministic_key_holds_its_text() {
         let collator = Collator::new(locale, true).unwrap();
         let stored: Collator = serde_json::from_str(&serde_json::to_string(&collator).unwrap()).unwrap();
         for text in ["", "Müller 100", "\u{1}\u{ffff}", "ก 日本 000"] {
-            let key = collator.key(&Datum::text(text)).unwrap();
+            let key = collator.key(&Datum::text(text)).unwrap().unwrap();
             assert_eq!(Collator::text_of_key(&key), Some(text), "{locale}");
-            assert_eq!(stored.key(&Datum::text(text)), Some(key), "{locale}");
+            assert_eq!(stored.key(&Datum::text(text)).unwrap(), Some(key), "{locale}");
         }
     }
     assert!(serde_json::from_str::<Collator>(r#"{"locale":"no such locale","deterministic":true}"#).is_err());

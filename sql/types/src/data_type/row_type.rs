@@ -46,18 +46,17 @@ impl RowType {
 }
 
 impl Record {
-    /// A row of a type as a value. Code that can put an anonymous row into another calls [`Record::bounded`] instead.
+    /// A row of values that have been a row before, without checks. Any other row is made by [`Parts`](crate::Parts).
     pub fn datum(row_type: &Arc<RowType>, values: Vec<Datum>) -> Datum {
         debug_assert_eq!(row_type.columns.len(), values.len());
         let depth = deepest(&values).saturating_add(1);
         Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values, depth }))
     }
 
-    /// A row of a type as a value; 54001 when rows nest too deeply in it, and 54000 when it is too large.
-    pub fn bounded(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
+    /// A row of a type as a value; 54001 when rows nest too deeply in it.
+    pub(crate) fn within_depth(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
         let row = Self::datum(row_type, values);
-        check_depth(depth_of(&row))?;
-        row.within_limits()
+        check_depth(depth_of(&row)).map(|()| row)
     }
 
     /// A row whose fields are all NULL.
@@ -65,7 +64,7 @@ impl Record {
         Self { values: vec![Datum::Null; row_type.columns.len()], row_type, depth: 1 }
     }
 
-    /// Replaces a field, which must exist. Errors as for [`Record::bounded`]; the row then stays as it was.
+    /// Replaces a field, which must exist. 54001 or 54000 if the row gets too deep or too large; it then stays as it was.
     pub fn set(&mut self, at: usize, value: Datum) -> Result<()> {
         let depth = depth_of(&value).saturating_add(1);
         check_depth(depth)?;

@@ -138,7 +138,12 @@ impl BitString {
 
     /// The lowest `length` bits of a number, its sign repeated on the left.
     pub fn from_integer(value: i64, length: u32) -> Self {
-        Self::from_bits((0..length).rev().map(|at| value >> at.min(63) & 1 == 1))
+        // Beyond 64 bits, whole bytes of the sign come first. They are written at once, because there can be millions.
+        let sign_bytes = length.saturating_sub(i64::BITS) / 8;
+        let rest = Self::from_bits((0..length - 8 * sign_bytes).rev().map(|at| value >> at.min(63) & 1 == 1));
+        let mut bytes = vec![if value < 0 { 0xFF } else { 0 }; sign_bytes as usize];
+        bytes.extend(rest.bytes);
+        Self { length, bytes }
     }
 
     /// The number that the bits are, if they are not more than `width`.

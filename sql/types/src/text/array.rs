@@ -8,7 +8,7 @@ use alluvium_base::supervision::poll;
 
 use super::{format, is_blank, parse};
 use crate::functions::EvalContext;
-use crate::{Array, BaseType, DataType, Datum, Record};
+use crate::{Array, BaseType, DataType, Datum, Parts, Record};
 
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
 /// that a short statement can ask for any length. Tests have a lower limit, because they run without optimisation.
@@ -55,14 +55,14 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         return Err(malformed(text, detail));
     }
     let mut parser =
-        Parser { text, rest, element, context, elements: Vec::new(), lengths: Vec::new(), leaf_depth: None };
+        Parser { text, rest, element, context, elements: Parts::default(), lengths: Vec::new(), leaf_depth: None };
     parser.list(0)?;
     if !parser.rest.trim_matches(is_blank).is_empty() {
         return Err(malformed(text, "Junk after closing right brace."));
     }
     let Parser { elements, lengths, .. } = parser;
     if elements.is_empty() {
-        return Ok(Datum::Array(Arc::new(Array { element, dimensions: Vec::new(), elements })));
+        return Ok(elements.into_list(element));
     }
     let lengths: Vec<u32> = lengths.into_iter().map(|length| length.unwrap_or(0)).collect();
     let dimensions = match bounds.is_empty() {
@@ -70,7 +70,7 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         false if bounds.iter().map(|bound| bound.0).eq(lengths.iter().copied()) => bounds,
         false => return Err(malformed(text, "Specified array dimensions do not match array contents.")),
     };
-    Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+    Ok(elements.into_array(element, dimensions))
 }
 
 struct Parser<'a> {
@@ -78,7 +78,7 @@ struct Parser<'a> {
     rest: &'a str,
     element: DataType,
     context: &'a EvalContext,
-    elements: Vec<Datum>,
+    elements: Parts,
     /// Length of each dimension, once its first list is complete.
     lengths: Vec<Option<u32>>,
     /// Depth of the lists that hold elements.
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
                 }
                 self.leaf_depth = Some(depth);
                 let element = self.item()?;
-                self.elements.push(element);
+                self.elements.push(element)?;
             }
             count += 1;
             self.rest = self.rest.trim_start_matches(is_blank);
@@ -157,7 +157,6 @@ impl<'a> Parser<'a> {
     }
 
     fn item(&mut self) -> Result<Datum> {
-        poll()?;
         let mut value = String::new();
         let quoted = self.rest.starts_with('"');
         if quoted {

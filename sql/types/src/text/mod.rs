@@ -46,6 +46,7 @@ pub fn invalid_input(type_name: &str, text: &str) -> SqlError {
 /// varchar(n) is 22001. For an explicit cast, which cuts it, read with the bare type and cast.
 pub fn parse(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let value = parse_bare(text, data_type, context)?;
+    value.poll_if_large()?;
     if data_type.modifier < 0 { Ok(value) } else { super::cast::apply_modifier(value, data_type, false) }
 }
 

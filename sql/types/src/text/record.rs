@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{is_blank, parse};
 use crate::functions::EvalContext;
-use crate::{DataType, Datum, Record};
+use crate::{DataType, Datum, Parts};
 
 /// Reads a value of a named row type. Its fields must obey their domains.
 pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
@@ -21,7 +21,7 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContex
     if rest.next() != Some('(') {
         return Err(malformed("Missing left parenthesis."));
     }
-    let mut values = Vec::with_capacity(row_type.columns.len());
+    let mut values = Parts::with_capacity(row_type.columns.len())?;
     for (_, field_type) in &row_type.columns {
         if !values.is_empty() && rest.next() != Some(',') {
             return Err(malformed("Too few columns."));
@@ -31,7 +31,7 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContex
             _ => parse(&field(&mut rest).ok_or_else(|| malformed("Unexpected end of input."))?, *field_type, context)?,
         };
         context.check_domain(&value, *field_type)?;
-        values.push(value);
+        values.push(value)?;
     }
     if rest.next() != Some(')') {
         return Err(malformed("Too many columns."));
@@ -39,7 +39,7 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContex
     if !rest.all(is_blank) {
         return Err(malformed("Junk after right parenthesis."));
     }
-    Ok(Record::datum(&row_type, values))
+    values.into_record(&row_type)
 }
 
 /// The text of a field, up to the comma or parenthesis behind it; `None` if there is neither.

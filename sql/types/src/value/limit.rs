@@ -8,10 +8,25 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory::{self, Reserved};
+use alluvium_base::supervision;
 
 use crate::{Array, Datum};
 
+/// Any step over a value below this size takes microseconds.
+const SMALL_VALUE_BYTES: usize = 1 << 10;
+
 impl Datum {
+    /// Polls the interrupt if a step over this value may take long. A statement can have a great many such steps for one row: a cast for
+    /// each column, or a comparison for each term.
+    #[inline]
+    pub fn poll_if_large(&self) -> Result<()> {
+        match self {
+            Datum::Array(_) | Datum::Record(_) | Datum::Range(_) => supervision::poll(),
+            _ if self.heap_bytes() < SMALL_VALUE_BYTES => Ok(()),
+            _ => supervision::poll(),
+        }
+    }
+
     /// 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions.
     #[inline]
     pub fn check_limits(&self) -> Result<()> {
@@ -46,8 +61,8 @@ impl Datum {
             }
             Datum::Array(array) if Arc::strong_count(array) > 1 => 0,
             Datum::Record(record) if Arc::strong_count(record) > 1 => 0,
-            Datum::Array(array) => return check_parts(&array.elements),
-            Datum::Record(record) => return check_parts(&record.values),
+            Datum::Array(array) => measure_parts(&array.elements)?,
+            Datum::Record(record) => measure_parts(&record.values)?,
             other => other.heap_bytes(),
         };
         memory::check_value_bytes(bytes)
@@ -65,13 +80,33 @@ impl Datum {
     }
 }
 
-/// 54000 if the elements of an array or the fields of a row are too large together.
-pub(crate) fn check_parts(parts: &[Datum]) -> Result<()> {
-    let mut bytes = 0;
-    parts.iter().try_for_each(|part| {
-        bytes += size_of::<Datum>() + part.heap_bytes();
-        memory::check_value_bytes(bytes)
+/// The memory of the elements of an array or the fields of a row. 54000 if they are too large together.
+pub(super) fn measure_parts(parts: &[Datum]) -> Result<usize> {
+    parts.iter().try_fold(0, |before, part| {
+        let bytes = before + size_of::<Datum>() + part.heap_bytes();
+        memory::check_value_bytes(bytes).map(|()| bytes)
     })
+}
+
+/// 54000 for a row of many columns that are too large together. Its columns can all share one large value, which takes no memory, but
+/// hashing or comparing the row reads each of them in one step.
+#[inline]
+pub fn check_wide_row(row: &[Datum]) -> Result<()> {
+    /// A narrower row is bounded by the limit of its values.
+    const NARROW_COLUMNS: usize = 32;
+    const MAX_BYTES: usize = 2 << 30;
+    if row.len() <= NARROW_COLUMNS {
+        return Ok(());
+    }
+    let mut bytes = 0;
+    for value in row {
+        bytes += value.heap_bytes();
+        if bytes > MAX_BYTES {
+            let message = format!("the values of a row exceed the limit of {MAX_BYTES} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+    }
+    Ok(())
 }
 
 /// Asks for the memory of an array of so many elements.

@@ -5,4 +5,7 @@ pub mod hash;
 pub(crate) mod identity;
 pub(crate) mod limit;
 pub(crate) mod order;
+pub(crate) mod parts;
+#[cfg(test)]
+mod parts_tests;
 pub(crate) mod search_key;

@@ -111,7 +111,7 @@ fn collated(bound: &PartitionBound, collators: &[Option<Collator>]) -> Partition
     let mut bound = bound.clone();
     let apply = |at: usize, BoundValue { value, .. }: &mut BoundValue| {
         if let Some(Some(collator)) = collators.get(at) {
-            *value = collator.apply(value);
+            *value = collator.apply(value).expect("a set of partitions is made without supervision");
         }
     };
     match &mut bound {
@@ -227,9 +227,10 @@ impl PartitionSet {
         let found = if self.collators.is_empty() {
             self.find(key)?
         } else {
-            let apply =
-                |(at, value): (usize, &Datum)| self.collator(at).map_or_else(|| value.clone(), |by| by.apply(value));
-            self.find(&key.iter().enumerate().map(apply).collect::<Vec<_>>())?
+            let apply = |(at, value): (usize, &Datum)| {
+                self.collator(at).map_or_else(|| Ok(value.clone()), |by| by.apply(value))
+            };
+            self.find(&key.iter().enumerate().map(apply).collect::<Result<Vec<_>>>()?)?
         };
         Ok(found.or_else(|| self.default_partition()).map(|number| self.members[number].0))
     }

@@ -9,7 +9,7 @@ use crate::functions::framework::define::{array, int4, scalar, string, typed};
 use crate::functions::{
     EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element,
 };
-use crate::{Array, BaseType, DataType as T, Datum, text};
+use crate::{Array, BaseType, DataType as T, Datum, Parts, text};
 
 const ANY: T = T::new(BaseType::AnyArray);
 const ARRAY: T = T::new(BaseType::AnyCompatibleArray);
@@ -84,8 +84,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         }
         let from = searched(&args[0])?;
         let change = |item: &Datum| if same(item, &args[1]) { args[2].clone() } else { item.clone() };
-        let elements = from.elements.iter().map_polled(change).collect::<Result<_>>()?;
-        Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions: from.dimensions.clone(), elements })))
+        let elements = Parts::collect(from.elements.iter().map(change).map(Ok))?;
+        Ok(elements.into_array(from.element, from.dimensions.clone()))
     })
     .nullable(),
     scalar("trim_array", &[ANY, T::INT4], ANY, |_, args| {
@@ -287,14 +287,14 @@ fn cut(args: &[Datum]) -> Result<Datum> {
     };
     let part = |part: &str| if null == Some(part) { Datum::Null } else { Datum::text(part) };
     let parts = match &args[1] {
-        _ if from.is_empty() => Vec::new(),
-        Datum::Null => from.split_inclusive(|_| true).map_polled(part).collect::<Result<_>>()?,
+        _ if from.is_empty() => Parts::default(),
+        Datum::Null => Parts::collect(from.split_inclusive(|_| true).map(part).map(Ok))?,
         separator => match string(separator)? {
-            "" => vec![part(from)],
-            separator => from.split(separator).map_polled(part).collect::<Result<_>>()?,
+            "" => Parts::of(vec![part(from)])?,
+            separator => Parts::collect(from.split(separator).map(part).map(Ok))?,
         },
     };
-    Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts))))
+    Ok(parts.into_list(T::TEXT))
 }
 
 /// `a[1:2]`: the array, then for each bound its value and whether it was given.

@@ -1,7 +1,6 @@
 //! Conversion of JSON objects to rows: `json_populate_record`, and the columns of `json_to_record`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
@@ -10,7 +9,7 @@ use super::json::{items, members};
 use crate::functions::framework::define::{string, typed, unexpected};
 use crate::functions::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, TableFunctionRef};
 use crate::json::{JsonObject, JsonRef};
-use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
+use crate::{Array, BaseType, DataType as T, Datum, Parts, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
@@ -206,15 +205,16 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
 }
 
 /// A row with the fields replaced that an object has members for. All fields must obey their domains.
-fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
+fn populate(row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
     alluvium_base::supervision::descend()?;
-    for (value, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
-        if let Some(node) = object.get(name) {
-            *value = convert(node, *data_type, value, name, context)?;
-        }
-        context.check_domain(value, *data_type)?;
-    }
-    Record::bounded(&row.row_type, row.values)
+    let fields = row.values.into_iter().zip(&row.row_type.columns).map(|(old, (name, data_type))| {
+        let value = match object.get(name) {
+            Some(node) => convert(node, *data_type, &old, name, context)?,
+            None => old,
+        };
+        context.check_domain(&value, *data_type).map(|()| value)
+    });
+    Parts::collect(fields)?.into_record(&row.row_type)
 }
 
 /// An item of a document as an array or a row.
@@ -234,16 +234,12 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
         _ if to.is_record() => populate(model_row("populate_composite", base, to, context)?, &node.row()?, context),
         _ if to.array => {
             let element = to.element().unwrap_or(to);
-            let mut array = Array { element: element.bare(), dimensions: dimensions(node)?, elements: Vec::new() };
-            let mut elements = Vec::new();
-            flatten(node, &array.dimensions, &mut Vec::new(), key, &mut elements)?;
-            for item in elements {
-                array.elements.push(convert(item, element, &Datum::Null, key, context)?);
-            }
-            if array.elements.is_empty() {
-                array.dimensions.clear();
-            }
-            Ok(Datum::Array(Arc::new(array)))
+            let dimensions = dimensions(node)?;
+            let mut items = Vec::new();
+            flatten(node, &dimensions, &mut Vec::new(), key, &mut items)?;
+            let dimensions = if items.is_empty() { Vec::new() } else { dimensions };
+            let elements = items.into_iter().map(|item| convert(item, element, &Datum::Null, key, context));
+            Ok(Parts::collect(elements)?.into_array(element.bare(), dimensions))
         }
         _ => text::parse(&node.text()?, to, context),
     }

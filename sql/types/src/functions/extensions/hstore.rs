@@ -1,7 +1,6 @@
 //! Functions and operators of hstore.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
@@ -14,7 +13,7 @@ use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::json::{Draft, JsonObject, JsonRef};
 use crate::scalars::hstore;
-use crate::{Array, BaseType, DataType as T, Datum, Record, json};
+use crate::{BaseType, DataType as T, Datum, Parts, json};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -91,8 +90,7 @@ static ASSIGN_KEY: ScalarFunction = scalar("hstore_assign", &[T::HSTORE, T::TEXT
 .nullable();
 
 fn texts(elements: impl Iterator<Item = Datum>) -> Result<Datum> {
-    let elements = elements.map_polled(|element| element).collect::<Result<_>>()?;
-    Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, elements))))
+    Ok(Parts::collect(elements.map(Ok))?.into_list(T::TEXT))
 }
 
 fn retain(value: &Datum, keep: impl Fn(&str, JsonRef<'_>) -> bool) -> Result<Datum> {
@@ -155,17 +153,21 @@ fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
 
 /// A row with the fields replaced that an hstore has keys for.
 fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
-    let mut row = model_row("populate_record", &args[0], types[0], context)?;
+    let row = model_row("populate_record", &args[0], types[0], context)?;
     if args[1].is_null() {
         return Ok(args[0].clone());
     }
-    for (field, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
-        if let Some(value) = map(&args[1])?.get(name) {
-            *field = value.as_str().map_or(Ok(Datum::Null), |text| crate::text::parse(text, *data_type, context))?;
-        }
-        context.check_domain(field, *data_type)?;
-    }
-    Record::bounded(&row.row_type, row.values)
+    let pairs = map(&args[1])?;
+    let fields = row.values.into_iter().zip(&row.row_type.columns).map(|(old, (name, data_type))| {
+        let field = match pairs.get(name) {
+            Some(value) => {
+                value.as_str().map_or(Ok(Datum::Null), |text| crate::text::parse(text, *data_type, context))?
+            }
+            None => old,
+        };
+        context.check_domain(&field, *data_type).map(|()| field)
+    });
+    Parts::collect(fields)?.into_record(&row.row_type)
 }
 
 macro_rules! twice {
@@ -180,13 +182,9 @@ twice! {
     "fetchval" "->" &[T::HSTORE, T::TEXT], T::TEXT, |_, args| Ok(text(map(&args[0])?.get(string(&args[1])?)));
     "slice_array" "->" &[T::HSTORE, TEXTS], TEXTS, |_, args| {
         let map = map(&args[0])?;
-        let found = |key: &Datum| {
-            alluvium_base::supervision::poll()?;
-            Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) })
-        };
+        let found = |key: &Datum| Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) });
         let keys = array(&args[1])?;
-        let elements = keys.elements.iter().map(found).collect::<Result<_>>()?;
-        Ok(Datum::Array(Arc::new(Array { element: T::TEXT, dimensions: keys.dimensions.clone(), elements })))
+        Ok(Parts::collect(keys.elements.iter().map(found))?.into_array(T::TEXT, keys.dimensions.clone()))
     };
     "hs_concat" "||" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| joined(&args[0], &args[1]);
     "exist" "?" &[T::HSTORE, T::TEXT], T::BOOL, |_, args| Ok(Datum::Bool(map(&args[0])?.contains_key(string(&args[1])?)));

@@ -15,7 +15,7 @@ const ANY: T = T::new(BaseType::Any);
 
 /// The sort key of a value under the rule of the second argument.
 pub static SORT_KEY: ScalarFunction = scalar("sort key", &[ANY, T::BYTEA], T::BYTEA, |_, args| {
-    Rule::of(&args[1]).map(|rule| rule.apply(&args[0])).ok_or_else(|| unexpected(&args[1]))
+    Rule::of(&args[1]).ok_or_else(|| unexpected(&args[1]))?.apply(&args[0])
 });
 
 /// The value that a [`SORT_KEY`] was made of.

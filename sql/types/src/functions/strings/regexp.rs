@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::supervision::Polled;
 
 use super::pattern::{ASCII_MARK, Found, Options, Pattern};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const S: T = T::TEXT;
@@ -226,7 +225,7 @@ fn group(text: &str, found: &Found, group: usize) -> Datum {
 /// The groups, or the whole match where there are none.
 fn groups(text: &str, found: &Found) -> Result<Datum> {
     let numbers = usize::from(found.len() > 1)..found.len();
-    texts(numbers.map_polled(|at| group(text, found, at)).collect::<Result<_>>()?).within_limits()
+    Ok(Parts::collect(numbers.map(|at| Ok(group(text, found, at))))?.into_list(T::TEXT))
 }
 
 /// Byte position of a start that counts characters from 1. One beyond the end of the text stays beyond it.

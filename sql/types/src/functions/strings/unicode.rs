@@ -1,8 +1,7 @@
 //! Unicode normal forms, escapes and case folding.
 
-use std::borrow::Cow;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::{memory, supervision};
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
 use crate::functions::framework::define::{scalar, string};
@@ -20,13 +19,15 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("casefold", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(super::string::lower(string(&args[0])?)))),
 ];
 
-fn normalized(args: &[Datum]) -> Result<Cow<'_, str>> {
-    let (text, form) = (string(&args[0])?, args.get(1).map_or(Ok("NFC"), string)?);
+/// The characters of the normal form, which can be 18 times as many. They end early at an interrupt, so the caller polls after them.
+fn normal_form(args: &[Datum]) -> Result<Box<dyn Iterator<Item = char> + '_>> {
+    let text = string(&args[0])?.chars().take_while(|_| supervision::poll().is_ok());
+    let form = args.get(1).map_or(Ok("NFC"), string)?;
     Ok(match form.to_ascii_uppercase().as_str() {
-        "NFC" => ComposingNormalizerBorrowed::new_nfc().normalize(text),
-        "NFKC" => ComposingNormalizerBorrowed::new_nfkc().normalize(text),
-        "NFD" => DecomposingNormalizerBorrowed::new_nfd().normalize(text),
-        "NFKD" => DecomposingNormalizerBorrowed::new_nfkd().normalize(text),
+        "NFC" => Box::new(ComposingNormalizerBorrowed::new_nfc().normalize_iter(text)),
+        "NFKC" => Box::new(ComposingNormalizerBorrowed::new_nfkc().normalize_iter(text)),
+        "NFD" => Box::new(DecomposingNormalizerBorrowed::new_nfd().normalize_iter(text)),
+        "NFKD" => Box::new(DecomposingNormalizerBorrowed::new_nfkd().normalize_iter(text)),
         _ => {
             return Err(SqlError::new(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -36,8 +37,18 @@ fn normalized(args: &[Datum]) -> Result<Cow<'_, str>> {
     })
 }
 
+fn normalized(args: &[Datum]) -> Result<String> {
+    let mut out = String::with_capacity(string(&args[0])?.len());
+    for c in normal_form(args)? {
+        out.push(c);
+        memory::check_value_bytes(out.len())?;
+    }
+    supervision::poll().map(|()| out)
+}
+
 fn is_normalized(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    Ok(Datum::Bool(normalized(args)? == string(&args[0])?))
+    let is_same = normal_form(args)?.eq(string(&args[0])?.chars());
+    supervision::poll().map(|()| Datum::Bool(is_same))
 }
 
 /// Replaces `\XXXX`, `\+XXXXXX`, `\uXXXX`, `\UXXXXXXXX` and `\\`.

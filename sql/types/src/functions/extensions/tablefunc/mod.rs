@@ -14,7 +14,7 @@ use super::{AvailableExtension, Oids};
 use crate::functions::framework::define::int4;
 use crate::functions::numbers::random::normal;
 use crate::functions::{EvalContext, FunctionRows, TableFunction};
-use crate::{DataType as T, Datum, Record, Row, RowType, text};
+use crate::{DataType as T, Datum, Parts, Row, RowType, text};
 
 const S: T = T::TEXT;
 
@@ -82,7 +82,7 @@ fn records(context: &EvalContext, args: &[Datum], body: Body) -> Result<Function
     };
     let types: Vec<T> = shape.fields().map(|(_, of)| of).collect();
     let row_type = Arc::new(RowType::anonymous(types.iter().copied()));
-    Ok(Box::new(run(context, args, types, body)?.map(move |row| Ok(vec![Record::datum(&row_type, row?)]))))
+    Ok(Box::new(run(context, args, types, body)?.map(move |row| Ok(vec![Parts::of(row?)?.into_record(&row_type)?]))))
 }
 
 fn of_texts<const COLUMNS: usize>(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
@@ -93,7 +93,8 @@ fn run(context: &EvalContext, args: &[Datum], types: Vec<T>, body: Body) -> Resu
     let rows = if args.iter().any(Datum::is_null) { Vec::new() } else { body(context, args, &types)? };
     let context = context.clone();
     let parse = move |texts: Texts| -> Result<Row> {
-        texts.iter().zip(&types).map(|(text, of)| input(text.as_deref(), *of, &context)).collect()
+        let values = texts.iter().zip(&types).map(|(text, of)| input(text.as_deref(), *of, &context));
+        Parts::collect(values).map(Parts::into_values)
     };
     Ok(Box::new(rows.into_iter().map(parse)))
 }

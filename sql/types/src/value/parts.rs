@@ -1,0 +1,86 @@
+//! [`Parts`]: the builder of values that have fields or elements.
+//!
+//! A short input can stand for a large part: a type's modifier pads it, an exponent spells out its digits, or a key selects it again.
+//! So the size of the input says nothing about the sum of the parts. The builder adds them up as they are made, and polls after each.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::{memory, supervision};
+
+use crate::{Array, DataType, Datum, Record, RowType};
+
+/// The fields of a row or the elements of an array so far. Together they are within [`memory::max_value_bytes`].
+#[derive(Debug, Default)]
+pub struct Parts {
+    values: Vec<Datum>,
+    /// Their memory, with shared parts counted each time.
+    bytes: usize,
+}
+
+impl Parts {
+    /// Makes all parts, one after another. Errors as for [`Parts::push`].
+    #[inline]
+    pub fn collect(parts: impl IntoIterator<Item = Result<Datum>>) -> Result<Self> {
+        let parts = parts.into_iter();
+        let mut all = Self::with_capacity(parts.size_hint().0)?;
+        for part in parts {
+            all.push(part?)?;
+        }
+        Ok(all)
+    }
+
+    /// Parts that exist already. 54000 if they are too large together.
+    pub fn of(values: Vec<Datum>) -> Result<Self> {
+        let bytes = super::limit::measure_parts(&values)?;
+        Ok(Self { values, bytes })
+    }
+
+    /// No parts yet, and room for `count`. 54000 or 53200 if so many are too large in any case.
+    #[inline]
+    pub fn with_capacity(count: usize) -> Result<Self> {
+        let _reserved = super::limit::reserve_elements(count)?;
+        Ok(Self { values: Vec::with_capacity(count), bytes: 0 })
+    }
+
+    /// Adds a part. 54000 beyond the size limit of values, 53200 beyond the memory limit, and the error of an interrupt.
+    #[inline]
+    pub fn push(&mut self, part: Datum) -> Result<()> {
+        self.bytes += size_of::<Datum>() + part.heap_bytes();
+        memory::check_value_bytes(self.bytes)?;
+        supervision::poll()?;
+        let is_full = self.values.len() == self.values.capacity();
+        let _reserved = memory::reserve(if is_full { size_of_val(&self.values[..]) } else { 0 })?;
+        self.values.push(part);
+        Ok(())
+    }
+
+    /// The number of parts.
+    pub fn len(&self) -> usize {
+        self.values.len()
+    }
+
+    /// Whether there is no part.
+    pub fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// The array of these elements. `dimensions` are as in [`Array`].
+    pub fn into_array(self, element: DataType, dimensions: Vec<(u32, i32)>) -> Datum {
+        Datum::Array(Arc::new(Array { element, dimensions, elements: self.values }))
+    }
+
+    /// The one-dimensional array of these elements.
+    pub fn into_list(self, element: DataType) -> Datum {
+        Datum::Array(Arc::new(Array::one_dimensional(element, self.values)))
+    }
+
+    /// The row of these fields. 54001 when rows nest too deeply in it.
+    pub fn into_record(self, row_type: &Arc<RowType>) -> Result<Datum> {
+        Record::within_depth(row_type, self.values)
+    }
+
+    pub(crate) fn into_values(self) -> Vec<Datum> {
+        self.values
+    }
+}
