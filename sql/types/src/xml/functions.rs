@@ -1,19 +1,16 @@
 //! The functions of XML that are called by name.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
-use xpath_eval::Value;
 
 use super::declaration::Concatenation;
 use super::escape::{Place, append, escape, write_value};
-use super::path::{Node, Path, Prefixes};
+use super::path::{Node, Path, Prefixes, Value};
 use super::reader::{Shape, is_well_formed};
 use super::tree::Tree;
 use super::{TYPE as X, datum, forms, shape_of, text};
 use crate::functions::framework::define::{array, scalar, string};
 use crate::functions::{AggregateFunction, AggregateState, EvalContext, ScalarFunction};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
@@ -95,14 +92,14 @@ fn test(args: &[Datum], shape: Shape) -> Result<Datum> {
 }
 
 /// Evaluates an expression, with the arguments of `xpath`, and gives its value to `finish`.
-fn search(args: &[Datum], finish: impl FnOnce(&Tree, Value<Node<'_>>) -> Result<Datum>) -> Result<Datum> {
+fn search(args: &[Datum], finish: impl FnOnce(&Tree, Value) -> Result<Datum>) -> Result<Datum> {
     let prefixes = args.get(2).map(prefixes).transpose()?.unwrap_or_default();
     let path = string(&args[0])?;
     if path.is_empty() {
         return Err(SqlError::new(SqlState::new("22000"), "empty XPath expression"));
     }
     let tree = Tree::parse(text(&args[1])?)?;
-    finish(&tree, Path::parse(path)?.evaluate(Node::root(&tree), &prefixes)?)
+    finish(&tree, Path::parse(path)?.evaluate(&tree, Node::ROOT, &prefixes)?)
 }
 
 /// Reads an array of pairs of a prefix and a URI.
@@ -120,15 +117,14 @@ fn prefixes(pairs: &Datum) -> Result<Prefixes<'_>> {
 
 fn xpath(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     search(args, |tree, value| {
-        let (mut out, mut elements, mut bytes) = (String::new(), Vec::new(), 0);
+        let mut out = String::new();
+        let mut elements = Parts::default();
         match &value {
             Value::NodeSet(nodes) => {
                 for node in nodes {
                     out.clear();
-                    tree.write(node.at, &mut out)?;
-                    bytes += out.len();
-                    alluvium_base::memory::check_value_bytes(bytes)?;
-                    elements.push(datum(&out)?);
+                    tree.write(node.entry(), &mut out)?;
+                    elements.push(datum(&out)?)?;
                 }
             }
             Value::Boolean(truth) => append(&mut out, &truth.to_string())?,
@@ -136,9 +132,9 @@ fn xpath(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
             Value::String(text) => escape(text, Place::Value, &mut out)?,
         }
         if !matches!(value, Value::NodeSet(_)) {
-            elements.push(datum(&out)?);
+            elements.push(datum(&out)?)?;
         }
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(X, elements))))
+        Ok(elements.into_list(X))
     })
 }
 

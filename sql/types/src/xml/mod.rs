@@ -3,7 +3,7 @@
 //! A value is its text as it was given, in UTF-8. It is parsed again for each search.
 //!
 //! ```text
-//! text ─ xmlparser ─▶ reader (well-formedness, entities) ─▶ tree (namespaces) ─▶ path (xpath-eval) ─▶ nodes as text
+//! text ─ xmlparser ─▶ reader (well-formedness, entities) ─▶ tree (namespaces) ─▶ path (XPath) ─▶ nodes as text
 //! ```
 //!
 //! No file or URL is ever read: external entities are empty, and external DTDs are ignored.

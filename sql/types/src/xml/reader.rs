@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::rc::Rc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::supervision;
+use alluvium_base::{memory, supervision};
 use hashbrown::{HashMap, HashSet};
 use xmlparser::{ElementEnd, EntityDefinition, Stream, Token, Tokenizer, XmlCharExt};
 
@@ -88,8 +88,7 @@ pub(super) fn restate(error: SqlError, state: SqlState, message: &str) -> SqlErr
 pub(super) fn read(text: &str, shape: Shape, sink: &mut dyn FnMut(Event<'_>) -> Result<()>) -> Result<()> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let (declaration, body) = Declaration::split(text).ok_or_else(|| malformed("malformed XML declaration"))?;
-    let body =
-        if body.contains('\r') { Cow::Owned(body.replace("\r\n", "\n").replace('\r', "\n")) } else { body.into() };
+    let body = with_newlines(body)?;
     let mut reader = Reader {
         sink,
         entities: HashMap::new(),
@@ -98,7 +97,7 @@ pub(super) fn read(text: &str, shape: Shape, sink: &mut dyn FnMut(Event<'_>) -> 
         entity_depth: 0,
         spare_bytes: EXPANSION_BYTES + EXPANSION_FACTOR * text.len(),
     };
-    if shape == Shape::Content && !has_doctype(&body) {
+    if shape == Shape::Content && !has_doctype(&body)? {
         return reader.fragment(&body);
     }
     if let Some(version) = declaration.version.filter(|version| !version.starts_with("1.")) {
@@ -110,10 +109,31 @@ pub(super) fn read(text: &str, shape: Shape, sink: &mut dyn FnMut(Event<'_>) -> 
     }
 }
 
-fn has_doctype(body: &str) -> bool {
-    let is_misc = |token: &Token<'_>| matches!(token, Token::Comment { .. } | Token::ProcessingInstruction { .. });
-    let first = Tokenizer::from(body).map_while(Result::ok).find(|token| !is_misc(token));
-    matches!(first, Some(Token::DtdStart { .. } | Token::EmptyDtd { .. }))
+/// A text whose lines all end with a newline alone.
+fn with_newlines(text: &str) -> Result<Cow<'_, str>> {
+    if !text.contains('\r') {
+        return Ok(text.into());
+    }
+    let _reserved = memory::reserve(text.len())?;
+    let mut out = String::with_capacity(text.len());
+    for (number, line) in text.split('\r').enumerate() {
+        supervision::poll()?;
+        if number > 0 && !line.starts_with('\n') {
+            out.push('\n');
+        }
+        out.push_str(line);
+    }
+    Ok(out.into())
+}
+
+fn has_doctype(body: &str) -> Result<bool> {
+    for token in Tokenizer::from(body).map_while(Result::ok) {
+        supervision::poll()?;
+        if !matches!(token, Token::Comment { .. } | Token::ProcessingInstruction { .. }) {
+            return Ok(matches!(token, Token::DtdStart { .. } | Token::EmptyDtd { .. }));
+        }
+    }
+    Ok(false)
 }
 
 struct Reader<'s> {
@@ -199,8 +219,11 @@ impl Reader<'_> {
             return Err(malformed(format!("elements are nested more than {MAX_DEPTH} deep")));
         }
         let mut seen = HashSet::new();
-        if let Some(((_, local), _)) = attributes.iter().find(|(name, _)| attributes.len() > 1 && !seen.insert(name)) {
-            return Err(malformed(format!("the attribute \"{local}\" is repeated")));
+        for (name, _) in attributes {
+            supervision::poll()?;
+            if attributes.len() > 1 && !seen.insert(name) {
+                return Err(malformed(format!("the attribute \"{}\" is repeated", name.1)));
+            }
         }
         (self.sink)(Event::Open(name, attributes))
     }
@@ -278,6 +301,7 @@ impl Reader<'_> {
 /// Takes the text up to the next reference, and the reference. The latter is returned without `&` and `;`.
 fn next_reference<'a>(rest: &mut &'a str) -> Result<Option<(&'a str, &'a str)>> {
     let Some((before, after)) = rest.split_once('&') else { return Ok(None) };
+    supervision::poll()?;
     let is_name = |name: &str| {
         let mut stream = Stream::from(name);
         stream.consume_name().is_ok() && stream.at_end()

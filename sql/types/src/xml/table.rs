@@ -1,16 +1,13 @@
 //! The rows of XMLTABLE, as texts that the binder converts to the types of the columns.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
-use xpath_eval::Value;
 
 use super::escape::{Place, escape};
-use super::path::{Node, Path, Prefixes};
+use super::path::{Node, Path, Prefixes, Value};
 use super::tree::Tree;
 use crate::functions::framework::define::{array, int4, string};
 use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
@@ -51,12 +48,11 @@ fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     let columns: Vec<_> =
         columns.map(|(text, kind)| Ok((path(text, "column")?, int4(kind)?))).collect::<Result<_>>()?;
     let mut rows = Vec::new();
-    if let Value::NodeSet(nodes) = row_path.evaluate(Node::root(&tree), &prefixes)? {
+    if let Value::NodeSet(nodes) = row_path.evaluate(&tree, Node::ROOT, &prefixes)? {
         for (node, ordinal) in nodes.into_iter().zip(1..) {
             alluvium_base::supervision::poll()?;
-            let texts = columns.iter().map(|(path, kind)| cell(&tree, path.evaluate(node, &prefixes)?, *kind));
-            let texts = Array::one_dimensional(T::TEXT, texts.collect::<Result<_>>()?);
-            rows.push(Ok(vec![Datum::Array(Arc::new(texts)), Datum::Int4(ordinal)]));
+            let texts = columns.iter().map(|(path, kind)| cell(&tree, path.evaluate(&tree, node, &prefixes)?, *kind));
+            rows.push(Ok(vec![Parts::collect(texts)?.into_list(T::TEXT), Datum::Int4(ordinal)]));
         }
     }
     Ok(Box::new(rows.into_iter()))
@@ -77,21 +73,21 @@ fn path(text: &Datum, of: &str) -> Result<Path> {
 }
 
 /// The text of a column; NULL for an empty node-set.
-fn cell(tree: &Tree, value: Value<Node<'_>>, kind: i32) -> Result<Datum> {
+fn cell(tree: &Tree, value: Value, kind: i32) -> Result<Datum> {
     let (is_xml, mut out) = (kind == ColumnKind::Xml as i32, String::new());
-    match &value {
+    match value {
         Value::NodeSet(nodes) => match nodes[..] {
             [] => return Ok(Datum::Null),
-            _ if is_xml => nodes.iter().try_for_each(|node| tree.write(node.at, &mut out))?,
-            [node] => out = tree.string_value(node.at)?,
+            _ if is_xml => nodes.iter().try_for_each(|node| tree.write(node.entry(), &mut out))?,
+            [node] => out = tree.string_value(node.entry())?,
             _ => {
                 let message = "more than one value returned by column XPath expression";
                 return Err(SqlError::new(SqlState::new("21000"), message));
             }
         },
-        Value::String(text) if is_xml => escape(text, Place::Value, &mut out)?,
-        Value::Boolean(truth) if kind == ColumnKind::Number as i32 => out = u8::from(*truth).to_string(),
-        scalar => out = scalar.to_xpath_string(),
+        Value::String(text) if is_xml => escape(&text, Place::Value, &mut out)?,
+        Value::Boolean(truth) if kind == ColumnKind::Number as i32 => out = u8::from(truth).to_string(),
+        scalar => out = scalar.into_string(tree)?,
     }
     Ok(Datum::text(out))
 }

@@ -4,14 +4,14 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::{stack, supervision};
 use proptest::prelude::*;
 
-use super::path::{MAX_BYTES, MAX_NESTING, MAX_SEPARATORS, MAX_TRANSLATED, Node, Path, Prefixes};
+use super::path::{MAX_BYTES, MAX_NESTING, MAX_SEPARATORS, Node, Path, Prefixes};
 use super::reader::{MAX_DEPTH, check};
 use super::tree::Tree;
 use super::*;
 
 fn evaluate(path: &str, document: &str) -> Result<String> {
     let tree = Tree::parse(document)?;
-    Ok(Path::parse(path)?.evaluate(Node::root(&tree), &Prefixes::new())?.to_xpath_string())
+    Path::parse(path)?.evaluate(&tree, Node::ROOT, &Prefixes::new())?.into_string(&tree)
 }
 
 fn on_statement_stack(test: fn()) {
@@ -59,20 +59,18 @@ fn external_entities_are_empty() {
 fn expressions_are_bounded() {
     on_statement_stack(|| {
         type Case = (fn(usize) -> String, usize, &'static str);
-        let cases: [Case; 6] = [
+        let cases: [Case; 5] = [
             (|n| "a".repeat(n), MAX_BYTES, "54001"),
             (|n| format!("{}1{}", "(".repeat(n), ")".repeat(n)), MAX_NESTING, "54001"),
             (|n| format!("{}1{}", "/a[".repeat(n), "]".repeat(n)), MAX_NESTING, "54001"),
             (|n| format!("{}1", "-".repeat(n)), MAX_SEPARATORS, "54001"),
             (|n| format!("{}1", "1+".repeat(n)), MAX_SEPARATORS, "54001"),
-            (|n| format!("a[translate(., '{}', '')]", "x".repeat(n)), MAX_TRANSLATED, "0A000"),
         ];
         for (path, most, code) in cases {
             let tree = Tree::parse("<a/>").unwrap();
-            assert!(Path::parse(&path(most)).unwrap().evaluate(Node::root(&tree), &Prefixes::new()).is_ok());
+            assert!(Path::parse(&path(most)).unwrap().evaluate(&tree, Node::ROOT, &Prefixes::new()).is_ok());
             assert_eq!(Path::parse(&path(most + 1)).err().unwrap().code(), code);
         }
-        assert_eq!(evaluate("translate(a, a, a)", "<a/>").unwrap_err().code(), "0A000");
         assert_eq!(evaluate("//p:a", "<a/>").unwrap_err().code(), "10608");
     });
 }
@@ -84,9 +82,20 @@ fn an_interrupt_ends_an_exponential_search() {
         let path = Path::parse(&format!("{}1{}", "count(//*[".repeat(40), "])".repeat(40))).unwrap();
         let interrupt = Interrupt::default();
         interrupt.raise(alluvium_base::interrupt::InterruptReason::UserCancel);
-        let result = supervision::supervise(&interrupt, || path.evaluate(Node::root(&tree), &Prefixes::new()));
+        let result = supervision::supervise(&interrupt, || path.evaluate(&tree, Node::ROOT, &Prefixes::new()));
         assert_eq!(result.err().unwrap().code(), "57014");
     });
+}
+
+/// Each of these compares 10¹⁰ pairs if it is done pair by pair.
+#[test]
+fn functions_and_comparisons_take_no_quadratic_time() {
+    let letters = "x".repeat(100_000);
+    let document = format!("<r><a>{letters}</a><b>{}x</b><i>{}</i></r>", "y".repeat(100_000), "i ".repeat(100_000));
+    assert_eq!(evaluate("string-length(translate(r/a, r/b, r/b))", &document).unwrap(), "100000");
+    assert_eq!(evaluate("count(id(r/i))", &document.replace("<r>", "<r xml:id='i'>")).unwrap(), "1");
+    let document = format!("<r>{}{}</r>", "<a>1</a>".repeat(100_000), "<b>2</b>".repeat(100_000));
+    assert_eq!(evaluate("r/a = r/b or r/a != r/a or r/a >= r/b", &document).unwrap(), "false");
 }
 
 #[test]
@@ -117,6 +126,6 @@ proptest! {
     #[test]
     fn no_expression_panics(text in r"(//?|[.@*|,'$:é()\[\]1a-]|::| or |namespace::|preceding::|name\(|substring\(|id\(|text\(\)){0,8}") {
         let tree = Tree::parse("<a xmlns:p='u' p:b='é'>x<a/></a>").unwrap();
-        _ = Path::parse(&text).map(|path| path.evaluate(Node::root(&tree), &Prefixes::new()));
+        _ = Path::parse(&text).map(|path| path.evaluate(&tree, Node::ROOT, &Prefixes::new()));
     }
 }

@@ -76,7 +76,8 @@ impl Tree {
 
     /// The string-value of a node (XPath 1.0, section 5).
     pub fn string_value(&self, at: usize) -> Result<String> {
-        let mut out = self.0[at].value.clone();
+        let mut out = String::new();
+        append(&mut out, &self.0[at].value)?;
         for entry in self.0[at + 1..self.0[at].end].iter().filter(|entry| entry.kind == Kind::Text) {
             append(&mut out, &entry.value)?;
         }
@@ -143,7 +144,8 @@ impl Tree {
         append(out, ">")
     }
 
-    fn write_name(&self, at: usize, out: &mut String) -> Result<()> {
+    /// Appends the name of a node, with its prefix.
+    pub fn write_name(&self, at: usize, out: &mut String) -> Result<()> {
         let prefix = self.0[at].namespace.map_or("", |declaration| &self.0[declaration].name);
         [prefix, if prefix.is_empty() { "" } else { ":" }, &self.0[at].name]
             .into_iter()
@@ -177,6 +179,7 @@ impl Builder {
     }
 
     fn add(&mut self, kind: Kind, name: &str, value: &str) -> Result<usize> {
+        supervision::poll()?;
         let at = self.entries.len();
         let growth = if at == self.entries.capacity() { 2 * at * size_of::<Entry>() } else { 0 };
         let _reserved = memory::reserve(growth + value.len())?;
