@@ -14,6 +14,7 @@
 mod account;
 mod allocator;
 mod buffer;
+mod input;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 pub(crate) use account::Account;
 pub use allocator::Metered;
 pub use buffer::{Buffer, grow, grow_escaped, pieces};
+pub use input::PolledInput;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision;

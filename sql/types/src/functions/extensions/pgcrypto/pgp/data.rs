@@ -4,7 +4,8 @@
 use std::io::{Read, Write};
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::{memory, supervision};
+use alluvium_base::memory::{self, PolledInput};
+use alluvium_base::supervision;
 use flate2::Compression;
 use flate2::bufread::{DeflateDecoder, ZlibDecoder};
 use flate2::write::{DeflateEncoder, ZlibEncoder};
@@ -26,6 +27,13 @@ const DIGEST_BYTES: usize = 20;
 
 fn unsupported_compression() -> SqlError {
     failure("Unsupported compression algorithm")
+}
+
+/// The SHA-1 of data of any length, with polls.
+pub(super) fn sha1(data: &[u8]) -> Result<[u8; DIGEST_BYTES]> {
+    let mut digest = Sha1::new();
+    memory::pieces(data).try_for_each(|piece| piece.map(|piece| digest.update(piece)))?;
+    Ok(digest.finalize().into())
 }
 
 /// The literal packet of a value, with a time in seconds since 1970.
@@ -63,8 +71,17 @@ pub(super) fn content(mut body: Vec<u8>, is_text: bool, options: &Options, found
     found.is_unicode = format == b'u';
     body.drain(..name_bytes + 6);
     if is_text && options.converts_crlf {
-        let is_kept = |at: &usize| !body[*at..].starts_with(b"\r\n");
-        return Ok((0..body.len()).filter(is_kept).map(|at| body[at]).collect());
+        let mut kept = 0;
+        for at in 0..body.len() {
+            if at % PIECE_BYTES == 0 {
+                supervision::poll()?;
+            }
+            if !body[at..].starts_with(b"\r\n") {
+                body[kept] = body[at];
+                kept += 1;
+            }
+        }
+        body.truncate(kept);
     }
     Ok(body)
 }
@@ -87,7 +104,7 @@ pub(super) fn write(mut inner: Vec<u8>, key: &SessionKey, options: &Options, out
         return packet::write(tag::DATA, &body[1..], out);
     }
     append(&mut body, &MDC_HEADER)?;
-    let digest = Sha1::digest(&body[1..]);
+    let digest = sha1(&body[1..])?;
     append(&mut body, &digest)?;
     key.apply(Direction::Encrypt, &[], &mut body[1..])?;
     packet::write(tag::PROTECTED_DATA, &body, out)
@@ -116,7 +133,7 @@ fn protected<'a>(body: &'a mut [u8], key: &SessionKey) -> Result<&'a [u8]> {
     let [PROTECTED_VERSION, data @ ..] = body else { return Err(corrupt()) };
     key.apply(Direction::Decrypt, &[], data)?;
     let (covered, digest) = data.split_last_chunk::<DIGEST_BYTES>().ok_or_else(corrupt)?;
-    let difference = Sha1::digest(covered).iter().zip(digest).fold(0, |bits, (a, b)| bits | (a ^ b));
+    let difference = sha1(covered)?.iter().zip(digest).fold(0, |bits, (a, b)| bits | (a ^ b));
     covered.strip_suffix(&MDC_HEADER).filter(|_| difference == 0).ok_or_else(corrupt)
 }
 
@@ -125,7 +142,10 @@ fn inner_packet(bytes: &[u8], found: &mut Options) -> Result<Packet<'static>> {
     let mut reader = Reader(bytes);
     let Packet { tag, body } = reader.packet()?.filter(|_| reader.0.is_empty()).ok_or_else(corrupt)?;
     match (tag, &body[..]) {
-        (tag::LITERAL, _) => Ok(Packet { tag, body: body.into_owned().into() }),
+        (tag::LITERAL, _) => {
+            let _reserved = memory::reserve(body.len())?;
+            Ok(Packet { tag, body: body.into_owned().into() })
+        }
         (tag::COMPRESSED, [BZIP2, ..]) if !found.disables_mdc => Err(unsupported_compression()),
         (tag::COMPRESSED, [algorithm @ (ZIP | ZLIB), stream @ ..]) if found.compression == 0 => {
             found.compression = *algorithm;
@@ -162,12 +182,15 @@ pub(super) fn compress(data: &[u8], algorithm: u8, level: Compression) -> Result
 
 /// The data of a compressed stream. 54000 beyond `most_bytes`.
 pub(super) fn decompress(stream: &[u8], algorithm: u8, most_bytes: usize) -> Result<Vec<u8>> {
+    let stream = PolledInput(stream);
     let mut decoder: Box<dyn Read> =
         if algorithm == ZIP { Box::new(DeflateDecoder::new(stream)) } else { Box::new(ZlibDecoder::new(stream)) };
     let (mut out, mut piece) = (Vec::new(), vec![0; PIECE_BYTES]);
     loop {
+        let outcome = decoder.read(&mut piece);
+        // The decoder may have failed because of the interrupt.
         supervision::poll()?;
-        match decoder.read(&mut piece).map_err(|_| corrupt())? {
+        match outcome.map_err(|_| corrupt())? {
             0 => return Ok(out),
             count if out.len() + count > most_bytes => {
                 let message = "decompressed message exceeds the size limit of values";

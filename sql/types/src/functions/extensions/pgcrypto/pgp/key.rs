@@ -4,11 +4,13 @@
 //! exponent's value.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::supervision;
 use crypto_bigint::modular::{BoxedMontyForm, BoxedMontyParams};
 use crypto_bigint::{BoxedUint, Odd};
 use sha1::{Digest, Sha1};
 
 use super::super::cipher::Direction;
+use super::data::sha1;
 use super::packet::{self, Reader, bits, tag, write_integer};
 use super::password::Specifier;
 use super::{Cipher, SessionKey, corrupt, failure, fill_randomly};
@@ -99,10 +101,10 @@ impl Key {
             _ => return Err(corrupt_key()),
         };
         let integers = match protection {
-            WITH_DIGEST => plain
-                .split_last_chunk::<20>()
-                .filter(|(data, digest)| Sha1::digest(data)[..] == digest[..])
-                .map(|(data, _)| data),
+            WITH_DIGEST => match plain.split_last_chunk() {
+                Some((data, digest)) if sha1(data)? == *digest => Some(data),
+                _ => None,
+            },
             _ => checked(&plain),
         };
         let integers = integers.ok_or_else(|| if protection == CLEAR { corrupt_key() } else { corrupt() })?;
@@ -252,6 +254,7 @@ impl Ring {
     }
 
     fn power(&self, base: &[u8], power: &[u8]) -> Result<BoxedMontyForm> {
+        supervision::poll()?;
         Ok(self.element(base)?.pow(&exponent(power)?))
     }
 }

@@ -1,7 +1,7 @@
 //! Keys from passwords (RFC 4880, section 3.7), and the packet of a session key under a password (section 5.3).
 
 use alluvium_base::error::Result;
-use alluvium_base::supervision;
+use alluvium_base::{memory, supervision};
 use sha2::Digest;
 
 use super::super::cipher::{Direction, PIECE_BYTES};
@@ -51,6 +51,7 @@ impl<'a> Specifier<'a> {
             10 => hash::<sha2::Sha512>,
             _ => return Err(corrupt()),
         };
+        let _reserved = memory::reserve(2 * password.len())?;
         let unit = [self.salt, password].concat();
         let count = self.count.unwrap_or(0).max(unit.len());
         let repeated = unit.repeat((PIECE_BYTES.min(count) / unit.len().max(1)).max(1));
@@ -67,9 +68,11 @@ impl<'a> Specifier<'a> {
 /// The digest of so many zeros, followed by `count` bytes of the endless repetition of `text`.
 fn hash<D: Digest>(zeros: usize, text: &[u8], mut count: usize) -> Result<Vec<u8>> {
     let mut digest = D::new_with_prefix(vec![0; zeros]);
-    while count > 0 {
+    // A long password is hashed in pieces too.
+    let mut pieces = text.chunks(PIECE_BYTES).cycle();
+    while let Some(piece) = pieces.next().filter(|_| count > 0) {
         supervision::poll()?;
-        let piece = &text[..count.min(text.len())];
+        let piece = &piece[..count.min(piece.len())];
         digest.update(piece);
         count -= piece.len();
     }
