@@ -267,6 +267,7 @@ pub struct Session {
     deferrable: Option<bool>,
     /// The receipt that each commit writes, if the session runs a job.
     receipt: Option<Box<jobs::receipt::Receipt>>,
+    failed_files: copy::new_files::FailedFiles,
     /// The running request, if its end may have to be logged.
     logged: Option<monitoring::statement_log::LoggedRequest>,
     uncommitted: Option<monitoring::timing::Uncommitted>,

@@ -12,6 +12,7 @@ use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{Datum, Row};
 
+use super::attempts::Attempts;
 use super::stores::STORE_SCHEME;
 use crate::SessionContext;
 
@@ -91,7 +92,11 @@ impl SessionContext {
 
     /// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
     pub(crate) fn forget_file(&self, oid: Oid, url: &str) -> Result<bool> {
-        let Some(ledger) = self.lock_own_ledger(oid, "alluvium_forget_file()")?.ledger else { return Ok(false) };
+        let ledger = self.lock_own_ledger(oid, "alluvium_forget_file()")?.ledger;
+        let mut attempts = Attempts::read(&self.server.store, &*self.catalog()?, oid)?;
+        attempts.forget(url);
+        attempts.finish(&self.ledger_transaction()?)?;
+        let Some(ledger) = ledger else { return Ok(false) };
         let statement = self.ledger_transaction()?.begin_statement_at_newest()?;
         let exists = url.len() <= MAX_URL_BYTES && statement.get(ledger, url.as_bytes())?.is_some();
         if exists {

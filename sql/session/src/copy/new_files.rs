@@ -1,7 +1,8 @@
 //! `COPY … FROM 'store://…' (NEW_FILES)`: loads the files that the table's ledger lacks.
 //!
 //! A file's rows and its entry are in one transaction. Each run lists all names, since a file may appear late, and looks them up one
-//! batch at a time. Each file is a COPY of its own in a subtransaction, so a bad one leaves no rows and stops no other.
+//! batch at a time. Each file is a COPY of its own in a subtransaction, so a bad one leaves no rows and stops no other. A file
+//! whose load never returns is given up by its count of [`Attempts`].
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::object::ForeignObject;
 use alluvium_syntax::ast::{CopyRelation, CopyStatement, Ident, QualifiedName};
 
+use super::attempts::Attempts;
 use super::from::column_positions;
 use super::ledger::MAX_URL_BYTES;
 use super::stores::StoreUrl;
@@ -23,6 +25,30 @@ use crate::{Session, Severity};
 
 /// The length at which each line of an entry's reason is cut.
 const MAX_REASON_BYTES: usize = 1024;
+/// The reason of a file that has had all its attempts.
+const UNFINISHED: &str = "XX000: the server or the session has ended twice while this file was being loaded";
+
+/// The files that a session has recorded as failed. A job has no client that could read the warnings, so its run reports them.
+#[derive(Default)]
+pub(crate) struct FailedFiles {
+    count: u64,
+    /// The URL and the reason of the first.
+    first: Option<String>,
+}
+
+impl FailedFiles {
+    fn note(&mut self, url: &str, reason: &str) {
+        self.count += 1;
+        self.first.get_or_insert_with(|| format!("The first is \"{url}\": {reason}"));
+    }
+
+    /// An error that tells of them, if there are any. `tag` is the outcome of the command, whose work has committed.
+    pub(crate) fn error(&self, tag: &str) -> Option<SqlError> {
+        let files = if self.count == 1 { "1 file".to_owned() } else { format!("{} files", self.count) };
+        let message = format!("{files} could not be loaded; the rest of the command has committed ({tag})");
+        Some(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_detail(self.first.clone()?))
+    }
+}
 
 impl Session {
     /// Runs the statement, and returns the number of rows.
@@ -46,10 +72,12 @@ impl Session {
                 runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?
             }
         };
-        let mut run =
-            Run { session: self, runner, statement, options, listing, table: (name, table.oid), ledger, rows: 0 };
-        run.load_all(url.root, max_files)?;
-        Ok(run.rows)
+        let attempts = Attempts::read(&self.context.server.store, &*self.context.catalog()?, table.oid)?;
+        let table = (name, table.oid);
+        let mut run = Run { session: self, runner, statement, options, listing, table, ledger, attempts, rows: 0 };
+        let outcome = run.load_all(url.root, max_files);
+        let finished = run.attempts.finish(&run.runner.transaction);
+        outcome.and(finished).map(|()| run.rows)
     }
 
     /// The table, with its ledger locked. Privileges are checked first, because a run without files plans no INSERT.
@@ -101,6 +129,7 @@ struct Run<'a> {
     listing: Box<dyn Listing>,
     table: (&'a QualifiedName, Oid),
     ledger: TreeId,
+    attempts: Attempts,
     rows: u64,
 }
 
@@ -153,19 +182,23 @@ impl Run<'_> {
 
     /// Loads or marks a file. Returns whether its entry has changed.
     fn settle(&mut self, Candidate { url, object, known }: Candidate) -> Result<bool> {
-        let was_unreadable = known.as_ref().is_some_and(|entry| entry.state == FileState::Unreadable);
+        let unreadable = known.as_ref().filter(|entry| entry.state == FileState::Unreadable);
+        let earlier_reason = unreadable.map(|entry| entry.reason.clone().unwrap_or_default());
         let entry = match known.filter(|entry| entry.state == FileState::Loaded) {
             Some(loaded) => {
                 let reason = Some("the file was replaced after it had been loaded".to_owned());
                 LedgerEntry { state: FileState::Changed, reason, ..loaded }
             }
-            None => self.load(object)?,
+            None => self.load(&url, object, earlier_reason.as_deref())?,
         };
         if let Some(reason) = &entry.reason {
             self.warn(format!("skipping file \"{url}\""), reason);
         }
-        if was_unreadable && entry.state == FileState::Unreadable {
+        if entry.state == FileState::Unreadable && earlier_reason == entry.reason {
             return Ok(false);
+        }
+        if entry.state == FileState::Failed {
+            self.session.failed_files.note(&url, entry.reason.as_deref().unwrap_or_default());
         }
         // A trigger, or the renaming of a schema, may have given the name another meaning.
         let table = self.session.copied_table(self.table.0, "to")?;
@@ -179,10 +212,40 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Loads one file in a subtransaction. An error that is not caused by the file ends the run.
-    fn load(&mut self, object: ForeignObject) -> Result<LedgerEntry> {
+    /// Makes an attempt to load a file, unless it has had too many. An error that is not caused by the file ends the run.
+    /// `earlier_reason` is that of its entry, if it was unreadable.
+    fn load(&mut self, url: &str, object: ForeignObject, earlier_reason: Option<&str>) -> Result<LedgerEntry> {
         let context = self.runner.context.clone();
-        let (e_tag, bytes, read_us) = (object.e_tag().map(str::to_owned), object.bytes(), (context.server.clock)());
+        let entry = LedgerEntry {
+            state: FileState::Failed,
+            e_tag: object.e_tag().map(str::to_owned),
+            bytes: object.bytes(),
+            rows: 0,
+            read_us: (context.server.clock)(),
+            reason: None,
+        };
+        if !self.attempts.begin(url, &object)? {
+            return Ok(LedgerEntry { reason: Some(UNFINISHED.to_owned()), ..entry });
+        }
+        let outcome = self.copy(object);
+        self.attempts.forget(url);
+        let entry = match outcome? {
+            Ok(rows) => LedgerEntry { state: FileState::Loaded, rows, ..entry },
+            Err(error) => match state_after(&error, earlier_reason) {
+                Some(state) => LedgerEntry { state, reason: Some(reason(&error)), ..entry },
+                None => return Err(error),
+            },
+        };
+        // The memory of a file that has failed is free again.
+        context.interrupt.recheck_memory();
+        context.interrupt.check()?;
+        self.rows += entry.rows;
+        Ok(entry)
+    }
+
+    /// Copies one file in a subtransaction. The outer error is that of a COPY that could not begin, and the inner one that of its rows.
+    fn copy(&mut self, object: ForeignObject) -> Result<Result<u64>> {
+        let context = self.runner.context.clone();
         let savepoint = self.runner.savepoint();
         // A violation that is found at commit would fail every run.
         let was_overridden = std::mem::replace(&mut context.deferred().is_overridden, true);
@@ -194,16 +257,7 @@ impl Run<'_> {
             self.runner.rollback_to(&savepoint);
         }
         self.runner.release(&savepoint);
-        let (state, rows, reason) = match outcome? {
-            Ok(rows) => (FileState::Loaded, rows, None),
-            Err(error) => match state_after(&error) {
-                Some(state) => (state, 0, Some(reason(&error))),
-                None => return Err(error),
-            },
-        };
-        context.interrupt.check()?;
-        self.rows += rows;
-        Ok(LedgerEntry { state, e_tag, bytes, rows, read_us, reason })
+        outcome
     }
 
     fn warn(&self, message: String, detail: &str) {
@@ -224,9 +278,14 @@ fn is_outdated(entry: &LedgerEntry, object: &ForeignObject) -> bool {
 }
 
 /// The state of a file whose load has failed; `None` if the cause is not the file: an outage, a lock, a privilege, a cancellation.
-fn state_after(error: &SqlError) -> Option<FileState> {
+fn state_after(error: &SqlError, earlier_reason: Option<&str>) -> Option<FileState> {
     match (&error.code()[..2], error.code()) {
         (_, "58P01") => Some(FileState::Unreadable),
+        // The cause may be the file or the moment, so the next run tries once more.
+        (_, code @ ("53200" | "XX000")) => {
+            let is_repeated = earlier_reason.is_some_and(|reason| reason.starts_with(code));
+            Some(if is_repeated { FileState::Failed } else { FileState::Unreadable })
+        }
         // Unsupported encodings, bad values, violations, limits, and the exceptions of triggers.
         ("0A" | "21" | "22" | "23" | "44" | "54" | "P0", _) => Some(FileState::Failed),
         // The columns of a Parquet file do not fit.

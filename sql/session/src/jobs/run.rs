@@ -215,7 +215,8 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
             ));
         }
         expect(&mut session, Progress::Complete(message.clone()));
-        session.end_statement_group().map(|()| message)
+        session.end_statement_group()?;
+        session.failed_files.error(&message).map_or(Ok(message), Err)
     })
 }
 

@@ -219,6 +219,7 @@ impl Server {
             uncommitted: None,
             settings_version: 0,
             receipt: None,
+            failed_files: Default::default(),
         })
     }
 }
