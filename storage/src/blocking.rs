@@ -15,5 +15,6 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if runs_alone() {
         return Some(work());
     }
+    // UNSUPERVISED: the work reads or writes layers for all sessions.
     tokio::task::spawn_blocking(work).await.ok()
 }

@@ -340,6 +340,54 @@ fn crates_lack_what_they_promise_to_lack() {
     report("absences that ARCHITECTURE.md promises", &offenders);
 }
 
+/// The numbers of the lines that start a thread or a task, or poll a future on a runtime, without a comment above them that gives the
+/// reason. A comment that excuses nothing counts too. Unit tests at the end of the file are left out.
+fn unsupervised_work(source: &str) -> Vec<usize> {
+    const WAYS: [&str; 6] = ["spawn", "Spawn", "new_multi_thread", "rayon", "pthread_create", ".block_on("];
+    let begins_module = |line: &str| line.starts_with("mod ") && line.ends_with('{');
+    let mut marks = source.match_indices("\n#[cfg(test)]").map(|(at, _)| at);
+    let tests = marks.find(|at| source[*at..].lines().nth(2).is_some_and(begins_module));
+    let mut found = Vec::new();
+    let mut excuse = None;
+    for (number, line) in (1..).zip(source[..tests.unwrap_or(source.len())].lines().map(str::trim)) {
+        if line.starts_with("// UNSUPERVISED: ") {
+            excuse = Some(number);
+        } else if !line.starts_with("//") {
+            let starts_work = WAYS.iter().any(|way| line.replace("fn spawn", "").contains(way));
+            match excuse.take() {
+                None if starts_work => found.push(number),
+                Some(comment) if !starts_work => found.push(comment),
+                _ => {}
+            }
+        }
+    }
+    found
+}
+
+/// Clippy's list of banned methods is one for the whole workspace, and the other tiers run no statements.
+#[test]
+fn statements_reach_other_threads_only_by_a_handoff() {
+    const REACHED: [&str; 4] = ["sql/", "compute/", "storage/", "alluvium/src/frontend/"];
+    /// The first has no SQL, and the second is the model of a test.
+    const NOT_REACHED: [&str; 2] = ["compute/failover/", "compute/engine/src/sync/model.rs"];
+    assert_eq!(
+        unsupervised_work("a.spawn(b);\n// UNSUPERVISED: c\nspawn_blocking(d);\n// UNSUPERVISED: e\nf();"),
+        [1, 4]
+    );
+    assert_eq!(unsupervised_work("\n#[cfg(test)]\nmod a;\nspawn(b);\n#[cfg(test)]\nmod c {\nspawn(d);"), [4]);
+    let mut offenders = Vec::new();
+    for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
+        let is_in = |folder: &&str| path.starts_with(folder);
+        if REACHED.iter().any(is_in) && !NOT_REACHED.iter().any(is_in) {
+            offenders.extend(unsupervised_work(&text).into_iter().map(|number| format!("{path}:{number}")));
+        }
+    }
+    report(
+        "work reaches another thread through `alluvium_base::handoff`, or `// UNSUPERVISED:` says why not",
+        &offenders,
+    );
+}
+
 #[test]
 fn one_version_of_what_crosses_crates() {
     let lock = read("Cargo.lock");

@@ -157,6 +157,7 @@ impl Branches {
             BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },
         );
         let (computes, task) = BranchComputes::new(host, clients, WallClock::default(), limits);
+        // UNSUPERVISED: the task belongs to the host of the branches.
         tokio::spawn(task);
         Arc::new(Branches { computes, max_computes, remotes: Mutex::default() })
     }

@@ -1,12 +1,9 @@
 //! Runs fragments of large queries that other computes of the branch run.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
-use alluvium_base::priority::lower_priority;
-use alluvium_base::stack::STACK_BYTES;
-use alluvium_base::store::{Interrupt, InterruptReason};
+use alluvium_base::handoff::Delegation;
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
 use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
@@ -42,6 +39,7 @@ pub async fn listen(
     }
     let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
     let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
+    // UNSUPERVISED: the task is the listener.
     tokio::spawn(async move {
         if let Err(error) = serving.await {
             tracing::error!(%error, "the service for distributed queries has stopped");
@@ -53,15 +51,6 @@ pub async fn listen(
 /// The service.
 struct Fragments {
     served: watch::Receiver<Served>,
-}
-
-/// Stops a fragment when it is dropped: the compute that has asked is gone, or has what it wants.
-struct Stop(Arc<Interrupt>);
-
-impl Drop for Stop {
-    fn drop(&mut self) {
-        self.0.raise(InterruptReason::ClientGone);
-    }
 }
 
 /// A message from the thread of a fragment.
@@ -87,15 +76,15 @@ impl AnalyticsService for Fragments {
         let server = served.server.filter(|_| served.branch.0 == branch);
         let server =
             server.ok_or_else(|| Status::unavailable("this compute node does not serve the requested branch"))?;
-        let interrupt = Arc::new(Interrupt::default());
-        let stop = Stop(interrupt.clone());
+        // It is dropped when the compute that has asked is gone, or has what it wants.
+        let delegation = Delegation::remote();
+        let interrupt = delegation.supervisor().interrupt().clone();
         let (begun, begins) = oneshot::channel();
         let (sender, said) = mpsc::channel(READY_BATCHES);
         let runtime = Handle::current();
         let work = move || {
             // Waits have timers.
             let _timers = runtime.enter();
-            lower_priority();
             let batches = match server.run_fragment(&request, &interrupt) {
                 Ok(batches) => batches,
                 Err(error) => return drop(begun.send(Err(error))),
@@ -107,18 +96,20 @@ impl AnalyticsService for Fragments {
                 }
             }
         };
-        let thread = std::thread::Builder::new().name("fragment".to_owned()).stack_size(STACK_BYTES).spawn(work);
-        thread.map_err(|error| Status::resource_exhausted(format!("cannot start a thread: {error}")))?;
+        let started = delegation.supervisor().start_thread("fragment", work);
+        started.map_err(|error| Status::resource_exhausted(error.message()))?;
         let begun = match begins.await {
             Ok(begun) => begun.map_err(|error| failed(&error)),
             Err(_) => Err(Status::internal("a distributed query worker panicked")),
         };
         counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
         begun?;
-        let answers = futures::stream::unfold(Some((said, stop)), |state| async {
-            let (mut said, stop) = state?;
+        let answers = futures::stream::unfold(Some((said, delegation)), |state| async {
+            let (mut said, delegation) = state?;
             Some(match said.recv().await {
-                Some(Said::Batch(Ok(batch))) => (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, stop))),
+                Some(Said::Batch(Ok(batch))) => {
+                    (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, delegation)))
+                }
                 Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
                 Some(Said::End) => (Ok(RunFragmentResponse { batch: Bytes::new(), is_end: true }), None),
                 None => (Err(Status::internal("a distributed query worker panicked")), None),

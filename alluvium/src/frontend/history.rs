@@ -70,6 +70,7 @@ impl History for BranchHistory {
         // A task of its own: a cancelled statement must not leave a restore point that holds no history.
         let creating = self
             .runtime
+            // UNSUPERVISED: the task only writes one record of metadata.
             .spawn(async move { storage.create_restore_point(&name, (&branch, BranchPoint::Now), None).await });
         let created = block_on(&self.runtime, creating)?.map_err(|error| SqlError::internal(error.to_string()))?;
         created.map(|point| point.position()).map_err(failed)

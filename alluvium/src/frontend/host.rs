@@ -118,6 +118,7 @@ impl Host for PostgresHost {
         let subscriptions = super::subscriptions::launch(&server)?;
         sampler::start();
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
+        // UNSUPERVISED: the task is the listener.
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         let maintenance = MaintenanceTasks::start(&server);
         let slots = SlotTask::start(&server);

@@ -27,9 +27,11 @@ impl MaintenanceTasks {
         let analyzer = Arc::new(AutoAnalyzer::new(server.clone()));
         let stepper = Arc::new(VectorStepper::new(server.clone()));
         let steps = |round: fn(&VectorStepper) -> bool| {
+            // UNSUPERVISED: the task only starts rounds.
             tokio::spawn(repeat(stepper.clone(), STEP_PAUSE, round, VectorStepper::supervise))
         };
         let tasks = [
+            // UNSUPERVISED: the task only starts rounds.
             tokio::spawn(repeat(analyzer.clone(), ANALYZE_PAUSE, analyze, AutoAnalyzer::supervise)),
             steps(|stepper| step(stepper, Lane::Quick)),
             steps(|stepper| step(stepper, Lane::Slow)),
@@ -54,6 +56,7 @@ async fn repeat<W: Send + Sync + 'static>(worker: Arc<W>, pause: Duration, round
             sleep(pause).await;
         }
         let own = worker.clone();
+        // UNSUPERVISED: a round runs sessions of its own, and supervises them.
         let mut running = tokio::task::spawn_blocking(move || round(&own));
         let outcome = loop {
             supervise(&worker);

@@ -75,7 +75,7 @@ fn unavailable(reason: impl Display) -> SqlError {
 }
 
 impl InLogService {
-    fn ask<T, E: Display>(&self, request: impl Future<Output = Result<T, E>>) -> Result<T> {
+    fn ask<T: Send, E: Display + Send>(&self, request: impl Future<Output = Result<T, E>> + Send) -> Result<T> {
         let answer = block_on(&self.runtime, async { timeout(ANSWER_WITHIN, request).await })?;
         answer.map_err(unavailable)?.map_err(unavailable)
     }
@@ -141,6 +141,7 @@ impl SlotTask {
     /// Starts it on the current runtime.
     pub fn start(server: &Arc<Server>) -> Self {
         let interrupt = Arc::<Interrupt>::default();
+        // UNSUPERVISED: the task keeps the slots of the whole primary.
         Self { task: tokio::spawn(run(server.clone(), interrupt.clone())), interrupt }
     }
 }
@@ -157,6 +158,7 @@ async fn run(server: Arc<Server>, interrupt: Arc<Interrupt>) {
     loop {
         sleep(PAUSE).await;
         let (server, interrupt) = (server.clone(), interrupt.clone());
+        // UNSUPERVISED: the round belongs to no statement, and has an interrupt for its waits.
         let round = tokio::task::spawn_blocking(move || {
             let _scope = alluvium_base::supervision::interruptible(&interrupt);
             server.maintain_slots(&interrupt)

@@ -129,7 +129,7 @@ impl Columnar {
         let copies_bytes = limits.memory_bytes.max(disk_bytes) / 2;
         let cache = copies::cache::ColumnCache::new(limits.memory_bytes, limits.directory, disk_bytes);
         let storing =
-            objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.handle()));
+            objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.pool.clone()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));
         workers.keep_up(Arc::downgrade(&tables));
         Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
@@ -170,7 +170,12 @@ impl Engine for Columnar {
         interrupt: &Arc<Interrupt>,
     ) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
         let objects = self.objects_for("COPY to", to)?;
-        Ok(Box::new(files::export::ExportedObject::begin(&objects, to.path, self.workers.handle(), interrupt.clone())?))
+        Ok(Box::new(files::export::ExportedObject::begin(
+            &objects,
+            to.path,
+            self.workers.pool.clone(),
+            interrupt.clone(),
+        )?))
     }
 
     fn import(

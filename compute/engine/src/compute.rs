@@ -199,6 +199,7 @@ impl Compute {
             shipper.direct.get_or_init(|| to.clone());
         }
         let sequencer = Arc::downgrade(&engine.sequencer);
+        // UNSUPERVISED: the task ships the commits of all sessions.
         let driver = tokio::spawn(drive(shipper.clone(), groups, to, engine.cache.clone(), sequencer));
         if grant.end_lsn == Lsn::ZERO {
             let lsn = engine.sequencer.initialize().map_err(StartError::Initialize)?;
@@ -293,6 +294,7 @@ impl Compute {
         let (engine, _) = assemble(config, grant, pages, contact, Some(standby));
         let eviction = Eviction::start(engine.cache.clone())?;
         let (follower, followed) = (engine.clone(), log.clone());
+        // UNSUPERVISED: the task follows the log for the whole compute.
         let driver = tokio::spawn(async move {
             let reason = standby::follow(follower.clone(), followed, branch, begins_at).await;
             tracing::error!(%reason, "this replica is shutting down");

@@ -23,6 +23,7 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn start(engine: &Arc<Engine>) -> Self {
         let weak = Arc::downgrade(engine);
+        // UNSUPERVISED: the task publishes the compute's metrics.
         let task = tokio::spawn(async move {
             loop {
                 {

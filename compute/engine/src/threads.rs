@@ -40,6 +40,7 @@ fn scheduler() -> Option<Arc<dyn Scheduler>> {
 
 /// Waits for a future. The runtime is never driven by the calling thread alone: others do, or the scheduler.
 pub(crate) fn block_on<F: Future>(runtime: &Handle, future: F) -> F::Output {
+    // UNSUPERVISED: callers come through `blocking::block_on`, which obeys the interrupt and minds the priority.
     let Some(scheduler) = scheduler() else { return runtime.block_on(future) };
     let mut output = None;
     scheduler.wait(pin!(async { output = Some(future.await) }));
@@ -77,9 +78,11 @@ impl Thread {
     pub(crate) fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
         match scheduler() {
             Some(scheduler) => {
+                // UNSUPERVISED: these are the engine's own threads, in a simulation.
                 scheduler.spawn(name, Box::new(body));
                 Ok(Thread(None))
             }
+            // UNSUPERVISED: these are the engine's own threads, which run no statement.
             None => Ok(Thread(Some(std::thread::Builder::new().name(name.into()).spawn(body)?))),
         }
     }
@@ -102,6 +105,7 @@ impl Thread {
 pub(crate) async fn stop(owner: impl Send + 'static) {
     if scheduler().is_some() {
         drop(owner);
+    // UNSUPERVISED: it only joins threads when the compute stops.
     } else if tokio::task::spawn_blocking(move || drop(owner)).await.is_err() {
         tracing::error!("a background thread panicked during shutdown");
     }

@@ -44,6 +44,7 @@ impl Launcher {
             running: BTreeMap::new(),
         };
         let shared = (interrupt.clone(), has_workers.clone());
+        // UNSUPERVISED: the thread belongs to the primary, and supervises each transaction that it runs.
         let thread = sql_thread("launcher").spawn(move || workers.run(&shared.0, &shared.1)).map_err(no_thread)?;
         Ok(Some(Self { interrupt, has_workers, scheduler, thread: thread.thread().clone() }))
     }
@@ -96,6 +97,7 @@ impl Workers {
     fn start_jobs(&self) {
         for run in self.scheduler.tick() {
             let runtime = self.runtime.clone();
+            // UNSUPERVISED: the thread runs sessions of its own, and supervises them.
             let started = sql_thread("job").spawn(move || {
                 let _runtime = runtime.enter();
                 run.run();
@@ -118,6 +120,7 @@ impl Workers {
             let Entry::Vacant(entry) = self.running.entry(subscription.oid) else { continue };
             let worker = Arc::new(Worker::new(self.server.clone(), subscription, self.runtime.clone()));
             let own = worker.clone();
+            // UNSUPERVISED: the thread runs sessions of its own, and supervises them.
             entry.insert((worker, sql_thread("subscription").spawn(move || own.run()).map_err(no_thread)?));
         }
         Ok(!self.running.values().any(|(worker, _)| worker.is_stopped()))

@@ -152,6 +152,7 @@ impl Worker {
             })
         };
         std::thread::scope(|scope| {
+            // UNSUPERVISED: each thread runs a session of its own, and supervises it.
             let threads: Vec<_> = (0..jobs).map(|_| sql_thread("table-copy").spawn_scoped(scope, job)).collect();
             let mut is_complete = true;
             for thread in threads {

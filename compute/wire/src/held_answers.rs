@@ -183,6 +183,7 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             }
             state.is_retrying = true;
             let shared = shared.clone();
+            // UNSUPERVISED: the task only retries a write to the socket.
             runtime.spawn(async move {
                 loop {
                     tokio::time::sleep(RETRY_INTERVAL).await;

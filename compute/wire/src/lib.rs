@@ -231,6 +231,7 @@ async fn accept(
     mut stop: watch::Receiver<Option<Duration>>,
 ) {
     let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
+    // UNSUPERVISED: the task resolves the names of proxies for the listener.
     let resolving = tokio::spawn(proxies.clone().resolve());
     let front = Arc::new(Front {
         proxies,
@@ -247,6 +248,7 @@ async fn accept(
     }
     let watching = {
         let front = front.clone();
+        // UNSUPERVISED: the task watches all sessions.
         tokio::spawn(async move { front.watchers.watch().await })
     };
     let mut connections = tokio::task::JoinSet::new();
@@ -261,6 +263,7 @@ async fn accept(
                         continue;
                     }
                     let front = front.clone();
+                    // UNSUPERVISED: the hooks of a connection supervise each of its statements.
                     connections.spawn(async move { front.connection(stream, peer).await });
                 }
                 Err(error) => {

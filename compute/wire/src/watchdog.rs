@@ -35,6 +35,7 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
             std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));
         }
     };
+    // UNSUPERVISED: the thread watches all sessions.
     std::thread::Builder::new().name("watchdog".to_owned()).spawn(watch).map(drop)
 }
 
@@ -44,6 +45,7 @@ fn round(watchers: &Watchers, runtime: &Handle) -> usize {
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {
         session.interrupt.note_overdue();
         // A commit in a stalled sync cannot hand over. A new task wakes an idle worker, which then serves sockets and timers.
+        // UNSUPERVISED: the task is empty.
         runtime.spawn(async {});
     }
     if alluvium_base::memory::hoarded_bytes(alluvium_base::memory::session_bytes()) > 0 {

@@ -2,7 +2,7 @@
 //! mechanism.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
@@ -62,7 +62,9 @@ pub struct Interrupt {
     login: Mutex<Option<Login>>,
     reason: AtomicU8,
     /// The memory that the session holds.
-    pub(crate) account: Account,
+    pub(crate) account: Arc<Account>,
+    /// The interrupts of the work that the running statement has handed to other threads.
+    delegates: Mutex<Vec<Weak<Interrupt>>>,
     /// The [`Wait`] of the running statement; 0 is none.
     wait: AtomicU8,
     /// lock_timeout in force, milliseconds; 0 is none.
@@ -91,7 +93,8 @@ impl Default for Interrupt {
             process: 0,
             login: Mutex::new(None),
             reason: AtomicU8::new(0),
-            account: Account::default(),
+            account: Arc::default(),
+            delegates: Mutex::default(),
             wait: AtomicU8::new(0),
             lock_timeout_ms: AtomicU64::new(0),
             // Most lock waits are over by then.
@@ -223,6 +226,23 @@ impl Interrupt {
             wake();
         }
         self.wake_idle();
+        for delegate in self.delegates.lock().iter().filter_map(Weak::upgrade) {
+            delegate.raise(reason);
+        }
+    }
+
+    /// An interrupt for work on other threads, which is raised whenever this one is. It has no observer, because an announcement
+    /// concerns the thread of the connection.
+    pub(crate) fn delegate(&self, account: Arc<Account>) -> Arc<Self> {
+        let delegate = Arc::new(Self { account, worker_cpu: self.worker_cpu.clone(), ..Self::default() });
+        let mut delegates = self.delegates.lock();
+        delegates.retain(|known| known.strong_count() > 0);
+        delegates.push(Arc::downgrade(&delegate));
+        // A raise sets its reason before it locks the list. So it finds the new entry, or its reason is seen here.
+        if let Some(reason) = self.reason() {
+            delegate.raise(reason);
+        }
+        delegate
     }
 
     /// Wakes the session if it waits for its client: there may be something to tell it.

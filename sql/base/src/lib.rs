@@ -15,6 +15,7 @@
 //!   and raises the interrupt beyond the memory limit (`sql/base/src/memory/`). So one poll serves cancels, timeouts
 //!   and memory. Code whose time or memory is not linear in its input calls `supervision::poll` in its loop, and code
 //!   that allocates much in one step calls `memory::reserve`. Output functions call `memory::grow`.
+//! - Work reaches another thread only through [`handoff`], which supervises it there.
 //! - A statement may begin on a thread that other connections need. Code that is about to take more than a fraction of a millisecond
 //!   calls `Interrupt::announce_long_work`. The waits of [`blocking`] and large allocations do so by themselves.
 
@@ -25,11 +26,11 @@ pub mod blocking;
 pub mod catalog_history;
 mod condition;
 pub mod error;
+pub mod handoff;
 pub mod interrupt;
 pub mod memory;
 pub mod page_reads;
 pub mod plan_options;
-pub mod priority;
 pub mod pruning;
 pub mod read_mostly;
 pub mod scram;

@@ -148,6 +148,7 @@ fn failed(error: std::io::Error) -> Error {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    // UNSUPERVISED: the work is a bounded operation on a file.
     tokio::task::spawn_blocking(work).await.map_err(|source| Error::JoinError { source })?
 }
 

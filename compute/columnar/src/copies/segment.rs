@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Direction, KeyRange, Statement};
-use alluvium_base::supervision::supervise;
 use alluvium_catalog::Table;
 use alluvium_executor::table::RowCodec;
 use alluvium_types::Row;
@@ -214,11 +213,11 @@ impl<'t> SegmentWriter<'t> {
             filling.bytes += match &column.path {
                 None => builder.push(&self.row[at])?,
                 Some(path) => {
-                    // Copies are also built in the background, and any number of paths may lead to one long value.
+                    // Any number of paths may lead to one long value.
                     if path_bytes > SEGMENT_BYTES {
                         return Err(refused("the values extracted from a row's JSON paths are too large"));
                     }
-                    let found = supervise(self.statement.interrupt(), || path.value_in(&self.row[at]))?;
+                    let found = path.value_in(&self.row[at])?;
                     builder.push(&found).inspect(|bytes| path_bytes += bytes)?
                 }
             };

@@ -31,6 +31,7 @@ impl Admission {
         }
         let permit = self.0.clone().acquire_owned().await.expect("the semaphore is never closed");
         let (ends, ended) = oneshot::channel();
+        // UNSUPERVISED: the task is only a timer.
         tokio::spawn(async move {
             let _ = timeout(LONGEST_TURN, ended).await;
             drop(permit);

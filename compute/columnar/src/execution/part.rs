@@ -4,13 +4,9 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
-use std::time::Duration;
 
-use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::interrupt::InterruptReason;
-use alluvium_base::priority::lower_priority;
+use alluvium_base::handoff::{Delegation, Supervisor};
 use alluvium_base::store::Interrupt;
 use alluvium_catalog::Table;
 use alluvium_executor::engine::{Part, Rows};
@@ -26,19 +22,18 @@ use datafusion_physical_plan::{ExecutionPlan, execute_stream};
 use futures::{FutureExt, StreamExt};
 use metrics::counter;
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-use tokio::task::coop::unconstrained;
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::task::AbortHandle;
 use tokio::time::sleep_until;
 
 use crate::columns::id::ColumnId;
 use crate::copies::tables::{Schedule, Tables};
 use crate::execution::admission::Admission;
 use crate::execution::operator_memory::PartMemoryPool;
+use crate::execution::pool::Pool;
 use crate::execution::result::{PartResult, ResultLimits};
 use crate::execution::spill;
-use crate::execution::supervised::{supervise_spawned_tasks, supervised};
 use crate::execution::yielding::with_yields;
 use crate::fragments::Peers;
 use crate::operators::join_filters::push_down;
@@ -47,8 +42,6 @@ use crate::operators::window;
 use crate::translate::{Source, Translator};
 use crate::{Columnar, Limits, Refusal};
 
-/// How often a query that waits for its next rows looks whether it is to end.
-pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
 /// Batches that are ready and not fetched yet.
 const READY_BATCHES: usize = 2;
 
@@ -56,6 +49,7 @@ const READY_BATCHES: usize = 2;
 pub(crate) struct Workers {
     /// Dropped in the background: the engine may be dropped on a runtime's thread.
     runtime: Option<Runtime>,
+    pub(crate) pool: Pool,
     /// The template of each part's environment, which has a memory pool and a disk manager of its own.
     environment: Arc<RuntimeEnv>,
     /// Bounds what the operators of all queries take together.
@@ -70,18 +64,12 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn new(limits: &Limits, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
-        supervise_spawned_tasks();
         let partitions = std::thread::available_parallelism().map_or(1, usize::from);
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(partitions)
-            .thread_name("columnar")
-            .thread_stack_size(alluvium_base::stack::STACK_BYTES)
-            .enable_all()
-            .on_thread_start(lower_priority)
-            .build()?;
+        let (runtime, pool) = Pool::start(partitions)?;
         let environment = RuntimeEnvBuilder::new().build_arc().map_err(std::io::Error::other)?;
         Ok(Workers {
             runtime: Some(runtime),
+            pool,
             environment,
             memory: limits.operator_memory.clone(),
             admission: Admission::new(partitions.max(2)),
@@ -91,23 +79,17 @@ impl Workers {
         })
     }
 
-    /// For work that waits for the object store.
-    pub(crate) fn handle(&self) -> Handle {
-        self.runtime().handle().clone()
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.runtime.as_ref().expect("there until it is dropped")
-    }
-
     /// Brings the tables' copies up to date, for as long as there are any.
     pub(crate) fn keep_up(&self, tables: Weak<Tables>) {
-        self.runtime().spawn(async move {
+        let pool = self.pool.clone();
+        self.pool.hand_off(&Supervisor::background(), async move {
             let mut schedule = Schedule::new();
             loop {
                 sleep_until(schedule.next()).await;
                 let Some(tables) = tables.upgrade() else { return };
-                let Ok(next) = spawn_blocking(move || schedule.run(&tables)).await else {
+                // Each round has an account of its own, so the copies that it leaves are not counted as a session's memory.
+                let round = pool.hand_off_blocking(Supervisor::background(), move || schedule.run(&tables));
+                let Ok(next) = round.await else {
                     tracing::error!("the background task that maintains columnar copies of tables has stopped");
                     return;
                 };
@@ -230,7 +212,7 @@ impl ColumnarPart {
         let operators = push_down(operators).and_then(with_yields).map_err(failed)?;
         let interrupt = context.statement.interrupt();
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
-        let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
+        let turn = workers.pool.wait(interrupt, workers.admission.turn())?;
         let mut batches = Batches::start(operators.clone(), &translator, workers, context);
         let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
         let limits = ResultLimits::new(&context.spill_space, workers.disk_bytes, is_limited);
@@ -312,14 +294,13 @@ pub(crate) struct Batches {
     interrupt: Arc<Interrupt>,
     batches: mpsc::Receiver<std::result::Result<RecordBatch, DataFusionError>>,
     task: AbortHandle,
-    /// The interrupt of the operators; `interrupt` is that of the statement.
-    part: Arc<Interrupt>,
+    /// Stops the operators when it is dropped.
+    _delegation: Delegation,
 }
 
 impl Drop for Batches {
     fn drop(&mut self) {
         self.task.abort();
-        self.part.raise(InterruptReason::UserCancel);
     }
 }
 
@@ -332,10 +313,8 @@ impl Batches {
     ) -> Batches {
         let task_context = workers.task(translator.is_frugal, &context.spill_space);
         let (sender, batches) = mpsc::channel(READY_BATCHES);
-        let mut part = Interrupt::default();
-        part.worker_cpu = context.statement.interrupt().worker_cpu.clone();
-        let part = Arc::new(part);
-        let task = workers.runtime().spawn(supervised(part.clone(), async move {
+        let delegation = Delegation::apart_from(context.statement.interrupt());
+        let task = workers.pool.hand_off(delegation.supervisor(), async move {
             let run = async {
                 let mut stream = execute_stream(operators, task_context?)?;
                 while let Some(batch) = stream.next().await
@@ -348,34 +327,19 @@ impl Batches {
             if let Err(error) = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(panicked) {
                 let _ = sender.send(Err(error)).await;
             }
-        }));
+        });
         Batches {
             workers: workers.clone(),
             interrupt: context.statement.interrupt().clone(),
             batches,
             task: task.abort_handle(),
-            part,
+            _delegation: delegation,
         }
     }
 
     /// The next one; none at the end.
     pub(crate) fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let next = wait(&self.workers.handle(), &self.interrupt, self.batches.recv())?;
+        let next = self.workers.pool.wait(&self.interrupt, self.batches.recv())?;
         next.transpose().map_err(failed)
-    }
-}
-
-/// Waits for a future, until the statement is interrupted. The caller is parked rather than woken by the runtime's timers, which stand
-/// still while all of its threads are busy.
-pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
-    let _runtime = runtime.enter();
-    let waker = blocking::waker();
-    let mut future = std::pin::pin!(unconstrained(future));
-    loop {
-        interrupt.check()?;
-        if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return Ok(done);
-        }
-        blocking::park(INTERRUPT_POLL);
     }
 }

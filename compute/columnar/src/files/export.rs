@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::engine::ExportFile;
 use alluvium_storage::object::{ObjectError, ObjectStore, Upload};
-use tokio::runtime::Handle;
 
-use crate::execution::part::wait;
+use crate::execution::pool::Pool;
 
 /// The directory of the server's own store that COPY writes and reads.
 pub(crate) const DIRECTORY: &str = "exports";
@@ -17,13 +17,13 @@ pub(crate) const DIRECTORY: &str = "exports";
 pub(crate) struct ExportedObject {
     /// None once it is finished.
     upload: Option<Upload>,
-    runtime: Handle,
+    pool: Pool,
     interrupt: Arc<Interrupt>,
 }
 
 impl ExportedObject {
     /// Begins an object. 42602 for a name that could lead out of the store, or that stores would spell differently.
-    pub(crate) fn begin(objects: &ObjectStore, name: &str, runtime: Handle, interrupt: Arc<Interrupt>) -> Result<Self> {
+    pub(crate) fn begin(objects: &ObjectStore, name: &str, pool: Pool, interrupt: Arc<Interrupt>) -> Result<Self> {
         let is_plain = |part: &str| {
             part.bytes().next().is_some_and(|first| first != b'.')
                 && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-=".contains(&byte))
@@ -32,7 +32,7 @@ impl ExportedObject {
             return Err(SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{name}\""))
                 .with_hint("Use letters, digits and . _ - = between slashes. No part may begin with a dot."));
         }
-        Ok(ExportedObject { upload: Some(objects.upload(name)), runtime, interrupt })
+        Ok(ExportedObject { upload: Some(objects.upload(name)), pool, interrupt })
     }
 }
 
@@ -49,19 +49,19 @@ fn failed(error: ObjectError) -> SqlError {
 impl ExportFile for ExportedObject {
     fn write(&mut self, bytes: &[u8]) -> Result<()> {
         let upload = self.upload.as_mut().expect("not finished yet");
-        wait(&self.runtime, &self.interrupt, upload.write(bytes))?.map_err(failed)
+        self.pool.wait(&self.interrupt, upload.write(bytes))?.map_err(failed)
     }
 
     fn finish(&mut self) -> Result<()> {
         let upload = self.upload.take().expect("not finished yet");
-        wait(&self.runtime, &self.interrupt, upload.finish())?.map_err(failed)
+        self.pool.wait(&self.interrupt, upload.finish())?.map_err(failed)
     }
 }
 
 impl Drop for ExportedObject {
     fn drop(&mut self) {
         if let Some(upload) = self.upload.take() {
-            self.runtime.spawn(upload.abort());
+            self.pool.hand_off(&Supervisor::background(), upload.abort());
         }
     }
 }

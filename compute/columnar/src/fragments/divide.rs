@@ -13,7 +13,6 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
-use crate::execution::part::wait;
 use crate::translate::{Source, Translator, has_one_value};
 
 /// A compute gets so many segments at least, a million rows: with less to do, it is done before the others have begun.
@@ -44,7 +43,7 @@ impl Translator<'_> {
             return Ok(());
         }
         let interrupt = context.statement.interrupt();
-        let mut found = wait(&workers.handle(), interrupt, peers.list())?;
+        let mut found = workers.pool.wait(interrupt, peers.list())?;
         found.truncate(most - 1);
         if found.is_empty() {
             self.seen.push("no other computes".to_owned());
@@ -64,7 +63,7 @@ impl Translator<'_> {
         // The first range is read here in any case.
         let mut here = ranges.drain(..1).collect::<Vec<_>>();
         let asked = found.iter().zip(&ranges).map(|(peer, range)| ask(peer, request.of(range)));
-        let answers = wait(&workers.handle(), interrupt, join_all(asked))?;
+        let answers = workers.pool.wait(interrupt, join_all(asked))?;
         let mut others = Vec::new();
         for ((peer, range), answer) in found.iter().zip(ranges).zip(answers) {
             match answer {

@@ -79,6 +79,7 @@ impl Watch {
     ) -> Self {
         let mut observer = Observer::new(engine, epoch, log, pages);
         let weak: Weak<Engine> = Arc::downgrade(engine);
+        // UNSUPERVISED: the task watches the consumers of the log for the whole compute.
         let task = tokio::spawn(async move {
             loop {
                 observer.ask().await;

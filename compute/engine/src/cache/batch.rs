@@ -155,6 +155,7 @@ impl PageCache {
         self.read_from_disk(&mut pages, at, Priority::Prefetch);
         for claim in pages.chunks(REQUEST_PAGES).filter_map(|pages| self.claim(pages)) {
             let cache = self.clone();
+            // UNSUPERVISED: the task fetches a bounded number of pages into frames of the shared cache.
             self.runtime.spawn(async move {
                 let answers = cache.ask(&claim.pages, at, Priority::Prefetch, Route::AnyTier).await;
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {

@@ -46,6 +46,7 @@ impl Eviction {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let for_thread = cache.clone();
+        // UNSUPERVISED: the thread evicts pages for all sessions.
         let thread = Thread::spawn("cache-eviction", move || {
             let mut collector = Collector::default();
             while !stopped.load(Ordering::Acquire) {
@@ -57,6 +58,7 @@ impl Eviction {
         let mut started = Self { stop, threads: vec![thread] };
         if cache.lower.disk.is_some() {
             let (stopped, for_thread) = (started.stop.clone(), cache.clone());
+            // UNSUPERVISED: the thread writes evicted pages for all sessions.
             let writer = Thread::spawn("disk-cache", move || {
                 let Some(disk) = &for_thread.lower.disk else { return };
                 while !stopped.load(Ordering::Acquire) {

@@ -163,7 +163,7 @@ impl PageCache {
     }
 
     /// Waits for requests over the network, and counts the wait.
-    pub(super) fn round_trip<T>(&self, requests: impl Future<Output = T>) -> Result<T, CacheError> {
+    pub(super) fn round_trip<T: Send>(&self, requests: impl Future<Output = T> + Send) -> Result<T, CacheError> {
         let began = Instant::now();
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let answer = block_on(&self.runtime, requests);

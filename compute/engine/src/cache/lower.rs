@@ -5,15 +5,13 @@
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::page_reads::Tier;
-use alluvium_base::priority::has_low_priority;
 use alluvium_pagecache::disk::DiskCache;
 use alluvium_pagecache::shared::{Answer, SharedCache};
 use alluvium_pagecache::{CachedPage, Validity};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage};
+use alluvium_pageserver::client::{GetPage, PageClient, PageImage};
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
-use tokio::task::JoinSet;
 
 use crate::log::positions::Positions;
 
@@ -51,29 +49,7 @@ impl LowerTiers {
     }
 
     /// Pages from cache nodes and page servers: one answer for each request, in order, without retries.
-    ///
-    /// A page server in this process reads its files on the runtime's pool of threads. A new thread of that pool inherits the priority
-    /// of the thread that asks for it, and later serves transactions. So a caller of low priority leaves its requests to a task.
-    pub(super) async fn get_pages(self: &Arc<Self>, requests: &[GetPage], route: Route) -> Vec<(Answer, Tier)> {
-        if !has_low_priority() {
-            return self.ask(requests, route).await;
-        }
-        let tiers = self.clone();
-        let owned_requests = requests.to_vec();
-        // The set aborts its task when the caller gives up.
-        let mut task = JoinSet::new();
-        task.spawn(async move { tiers.ask(&owned_requests, route).await });
-        match task.join_next().await.expect("the set has a task") {
-            Ok(answers) => answers,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Err(_) => {
-                let unavailable = || Err(PageError::Unavailable { reason: "the server is shutting down".to_owned() });
-                requests.iter().map(|_| (unavailable(), Tier::PageServer)).collect()
-            }
-        }
-    }
-
-    async fn ask(&self, requests: &[GetPage], route: Route) -> Vec<(Answer, Tier)> {
+    pub(super) async fn get_pages(&self, requests: &[GetPage], route: Route) -> Vec<(Answer, Tier)> {
         let Some(nodes) = self.nodes().filter(|_| route == Route::AnyTier) else {
             let answers = self.page_servers.get_pages(self.branch, requests).await;
             return answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect();

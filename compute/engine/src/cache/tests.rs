@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_base::priority::{has_low_priority, lower_priority};
+use alluvium_base::handoff::priority::{has_low_priority, lower_priority};
 use alluvium_logstore::client::EpochGrant;
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
@@ -273,7 +273,7 @@ fn a_thread_of_low_priority_leaves_its_requests_to_the_runtime() {
     for route in [Route::AnyTier, Route::PageServers] {
         let ask = || {
             lower_priority();
-            runtime.block_on(cache.ask(&[PAGE], Lsn(100), Priority::Foreground, route))
+            cache.round_trip(cache.ask(&[PAGE], Lsn(100), Priority::Foreground, route)).unwrap()
         };
         let answers = std::thread::scope(|scope| scope.spawn(ask).join().unwrap());
         assert!(matches!(&answers[..], [(Err(PageError::Unavailable { reason }), _)] if reason == "normal"));

@@ -147,6 +147,7 @@ impl Asking {
         let Some((limit, lease)) = engine.contact.limit.zip(engine.contact.lease) else { return Self(None) };
         let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
         let (positions, branch) = (engine.positions.clone(), engine.config.branch);
+        // UNSUPERVISED: the task sends heartbeats for the whole compute.
         Self(Some(tokio::spawn(async move {
             let (log, asker) = (&*log, &StatusCaller::Writer(epoch));
             let mut rounds = tokio::time::interval((limit / QUESTIONS).min(lease / QUESTIONS_IN_LEASE));

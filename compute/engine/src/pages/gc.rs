@@ -115,6 +115,7 @@ impl Reclaimer {
         let for_thread = queue.clone();
         let weak = Arc::downgrade(engine);
         let opened_at = engine.positions.durable();
+        // UNSUPERVISED: the thread frees pages for the whole compute.
         let thread = Thread::spawn("reclaim", move || {
             let left_over = |engine: &Arc<Engine>| left_over(engine, opened_at);
             if let ControlFlow::Continue(rows) = until_done(&for_thread, &weak, left_over) {

@@ -29,6 +29,7 @@ impl Drop for Reporting {
 impl Reporting {
     pub(crate) fn start(engine: &Arc<Engine>, log: Arc<dyn LogClient>) -> Self {
         let engine = Arc::downgrade(engine);
+        // UNSUPERVISED: the task reports the position of the whole replica.
         Self(tokio::spawn(async move {
             // An end of the log that is not applied yet, when it was the end, and its age then.
             let mut ahead: Option<(Instant, Lsn, Duration)> = None;

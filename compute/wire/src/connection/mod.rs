@@ -635,6 +635,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         };
         (transaction_ms > 0 || statement_ms > 0).then(|| {
             let context = context.clone();
+            // UNSUPERVISED: the task is only a timer.
             StatementTimer(tokio::spawn(async move {
                 // A procedure may commit meanwhile, and its next transaction has the whole time again.
                 let transaction = async {

@@ -19,7 +19,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::priority::lower_priority;
+use alluvium_base::handoff::priority::lower_priority;
 use alluvium_base::stack::STACK_BYTES;
 use alluvium_session::SchedulingClass;
 use parking_lot::Mutex;
@@ -159,6 +159,7 @@ impl Placement {
         // started it. That queue is served in order, so another thread has the worker in hand when a later entry has run.
         block_in_place(|| {
             let (sender, has_run) = std::sync::mpsc::sync_channel(1);
+            // UNSUPERVISED: it only sends a signal, and a worker never has low priority.
             tokio::task::spawn_blocking(move || sender.send(()));
             let _ = has_run.recv_timeout(HAND_OVER_LIMIT);
         });
@@ -223,6 +224,7 @@ impl Placement {
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("bulk-read".to_owned()).stack_size(STACK_BYTES);
+            // UNSUPERVISED: the whole connection moves, and its hooks supervise each statement there.
             match thread.spawn_scoped(scope, poll) {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
                 Err(error) => {

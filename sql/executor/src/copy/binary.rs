@@ -65,6 +65,7 @@ impl BinaryReader {
             let message = format!("a row of COPY data is longer than {MAX_LINE_BYTES} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        let _reserved = alluvium_base::memory::grow(&mut self.pending, bytes.len())?;
         self.pending.extend_from_slice(bytes);
         Ok(())
     }

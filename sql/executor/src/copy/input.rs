@@ -522,7 +522,8 @@ fn with_context(error: SqlError, place: String) -> SqlError {
 
 /// Data as an error's context shows it: cut, and with what is not UTF-8 replaced.
 pub(super) fn shown(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
+    // A character that begins among the shown bytes ends within three more.
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES + 4)]);
     if text.len() <= SHOWN_BYTES {
         return text.into_owned();
     }

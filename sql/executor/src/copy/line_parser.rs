@@ -4,12 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::{memory, supervision};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row, text};
 
 use super::input::{invalid_utf8, shown};
-use super::split::{Field, Lines, bad_format, split_csv, split_text};
-use super::{CopyFormat, CopyOptions, Header};
+use super::split::{Field, Lines, bad_format, extra_data, split_csv, split_text};
+use super::{AHEAD_BYTES, CopyFormat, CopyOptions, Header};
 
 /// A column that COPY FROM reads.
 #[derive(Clone)]
@@ -80,6 +81,13 @@ pub struct LineBlock {
     pub(super) error: Option<SqlError>,
 }
 
+impl LineBlock {
+    /// The memory of its lines.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
 impl LineSplitter {
     /// The lines that end in the next bytes of the file. `is_last`: the file ends with these.
     pub fn split(&mut self, bytes: &[u8], is_last: bool) -> LineBlock {
@@ -94,8 +102,16 @@ impl LineSplitter {
             }
             Ok(())
         };
-        let error = find().err();
-        let bytes = self.lines.bytes()[..lines.last().map_or(0, |line| line.end)].to_vec();
+        let mut error = find().err();
+        let end = lines.last().map_or(0, |line| line.end);
+        let bytes = match memory::reserve(end) {
+            Ok(_reserved) => self.lines.bytes()[..end].to_vec(),
+            Err(refusal) => {
+                lines.clear();
+                error = Some(refusal);
+                Vec::new()
+            }
+        };
         let first = usize::from(!lines.is_empty() && std::mem::take(&mut self.expects_header));
         LineBlock { bytes, lines, parsed: first..first, values: Vec::new(), error }
     }
@@ -122,7 +138,8 @@ impl LineParser {
         LineSplitter { lines: Lines::new(&self.options), expects_header: self.options.header != Header::None }
     }
 
-    /// Parses a block on any thread. It stops before the first bad line, which the session's thread parses again and reports.
+    /// Parses a block on any thread. It stops before the first bad line, which the session's thread parses again and reports. It
+    /// also stops at [`AHEAD_BYTES`], and leaves the other lines to that thread.
     pub fn parse_ahead(&self, block: &mut LineBlock) {
         // Only the session's thread can evaluate defaults.
         if self.options.default.is_some() {
@@ -135,9 +152,17 @@ impl LineParser {
         let columns: Vec<_> = self.columns.iter().map(as_text).collect();
         let (mut row, mut was_quoted) = (Row::new(), Vec::new());
         // A good line has a byte for each field but one.
-        block.values.reserve((block.lines.len() * columns.len()).min(block.lines.len() + block.bytes.len()));
-        for line in &block.lines[block.parsed.start..] {
-            if self.parse(&block.bytes[line.clone()], &columns, &[], &mut row, &mut was_quoted).is_err() {
+        let fields = (block.lines.len() * columns.len()).min(block.lines.len() + block.bytes.len());
+        block.values.reserve(fields.min(AHEAD_BYTES / size_of::<Datum>()));
+        let mut bytes = 0;
+        for line in block.lines[block.parsed.start..].iter().take_while(|line| line.len() <= AHEAD_BYTES) {
+            if supervision::poll().is_err()
+                || self.parse(&block.bytes[line.clone()], &columns, &[], &mut row, &mut was_quoted).is_err()
+            {
+                break;
+            }
+            bytes += row.iter().map(|value| size_of::<Datum>() + value.heap_bytes()).sum::<usize>();
+            if bytes > AHEAD_BYTES {
                 break;
             }
             block.values.append(&mut row);
@@ -161,8 +186,7 @@ impl LineParser {
         if self.options.format == CopyFormat::Csv {
             return split_csv(line, &self.options, fields, was_quoted);
         }
-        split_text(line, &self.options, fields);
-        Ok(())
+        split_text(line, &self.options, fields)
     }
 
     /// An error in the value of a field of a line that has been parsed. No line for NULL.
@@ -205,7 +229,7 @@ impl LineParser {
     pub(super) fn find_markers(&self, line: &[u8], marker: &CopyOptions) -> Result<Vec<bool>> {
         let (mut fields, mut was_quoted) = (Vec::new(), Vec::new());
         if marker.format != CopyFormat::Csv {
-            split_text(line, marker, &mut fields);
+            split_text(line, marker, &mut fields)?;
             return Ok(fields.iter().map(Option::is_none).collect());
         }
         split_csv(line, marker, &mut fields, &mut was_quoted)?;
@@ -224,9 +248,11 @@ impl LineParser {
     ) -> Result<(), BadRow> {
         let mut fields: Vec<Field<'_>> = Vec::with_capacity(columns.len());
         let csv = self.options.format == CopyFormat::Csv;
+        // Fields with quotes or escapes are copied, and then their values are made.
+        let _reserved = memory::reserve(line.len())?;
         self.split(line, &mut fields, was_quoted)?;
         if fields.len() > columns.len() && !(columns.is_empty() && line.is_empty()) {
-            return Err(bad_format("extra data after last expected column").into());
+            return Err(extra_data().into());
         }
         row.clear();
         for (position, column) in columns.iter().enumerate() {

@@ -3,10 +3,14 @@
 use std::borrow::Cow;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory;
 use alluvium_types::text::encoding::Encoding;
 use memchr::{memchr2, memchr3};
 
 use super::{CopyFormat, CopyOptions, MAX_LINE_BYTES};
+
+/// Splitting ends beyond so many fields, which no table has. A field of no bytes takes memory too.
+const MAX_FIELDS: usize = 10_000;
 
 /// The line ending, taken from the first line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +75,10 @@ pub(super) fn bad_format(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
+pub(super) fn extra_data() -> SqlError {
+    bad_format("extra data after last expected column")
+}
+
 impl Lines {
     pub(super) fn new(options: &CopyOptions) -> Self {
         Self {
@@ -104,6 +112,7 @@ impl Lines {
             let message = format!("a line of COPY data is longer than {MAX_LINE_BYTES} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        let _reserved = memory::grow(&mut self.pending, bytes.len())?;
         self.pending.extend_from_slice(bytes);
         Ok(())
     }
@@ -254,12 +263,15 @@ impl Lines {
 pub(super) type Field<'a> = Option<Cow<'a, [u8]>>;
 
 /// Fields of a line in text format.
-pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut Vec<Field<'a>>) {
+pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut Vec<Field<'a>>) -> Result<()> {
     fields.clear();
     let mut start = 0;
     let mut escaped = false;
     let mut at = 0;
     let mut finish = |raw: &'a [u8], escaped: bool| {
+        if fields.len() == MAX_FIELDS {
+            return Err(extra_data());
+        }
         // NULL is recognised before escapes are resolved.
         fields.push(if raw == options.null.as_bytes() {
             None
@@ -268,6 +280,7 @@ pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut
         } else {
             Some(Cow::Borrowed(raw))
         });
+        Ok(())
     };
     while let Some(skip) = line.get(at..).and_then(|rest| memchr2(b'\\', options.delimiter, rest)) {
         at += skip;
@@ -277,12 +290,12 @@ pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut
             at += 2;
             continue;
         }
-        finish(&line[start..at], escaped);
+        finish(&line[start..at], escaped)?;
         at += 1;
         start = at;
         escaped = false;
     }
-    finish(&line[start..], escaped);
+    finish(&line[start..], escaped)
 }
 
 /// Resolves backslash sequences.
@@ -338,6 +351,9 @@ pub(super) fn split_csv<'a>(
     was_quoted.clear();
     let mut at = 0;
     loop {
+        if fields.len() == MAX_FIELDS {
+            return Err(extra_data());
+        }
         let start = at;
         let plain = memchr2(options.delimiter, options.quote, &line[at..]);
         let stop = plain.map_or(line.len(), |skip| at + skip);

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
+use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::Leaf;
 use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
@@ -30,13 +31,13 @@ pub(crate) use format::{decode_column, encode_column, unshared};
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::columns::id::{ColumnId, ColumnType};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::Layout;
 use crate::copies::segment::Segment;
+use crate::execution::pool::Pool;
 
 /// A state that is so far behind the log is stored anew. The log keeps several times as much.
 pub(crate) const STORE_EVERY_BYTES: u64 = 64 << 20;
@@ -356,18 +357,18 @@ impl StoredCopies {
         Ok((opened.0, opened.1, length))
     }
 
-    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked on `runtime`.
+    /// Loads the copy of a table. `layout` is given its columns. The segments are unpacked by `workers`.
     pub(crate) async fn load(
         &self,
         tree: TreeId,
         layout: impl FnOnce(Vec<ColumnId>) -> alluvium_base::error::Result<Layout>,
-        runtime: &Handle,
+        workers: (&Pool, &Supervisor),
     ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        let loaded = self.load_state(&entry, layout(entry.columns.clone())?, runtime).await;
+        let loaded = self.load_state(&entry, layout(entry.columns.clone())?, workers).await;
         if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
             self.objects.report(discarded(key));
         }
@@ -380,7 +381,12 @@ impl StoredCopies {
         unusable.extend(manifest.tables.get(&tree.0.0).map(|entry| entry.name.clone()));
     }
 
-    async fn load_state(&self, entry: &Entry, layout: Layout, runtime: &Handle) -> Result<Loaded> {
+    async fn load_state(
+        &self,
+        entry: &Entry,
+        layout: Layout,
+        (pool, supervisor): (&Pool, &Supervisor),
+    ) -> Result<Loaded> {
         let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
         if state.types != layout.types {
             return Err(StoredError::OtherTypes);
@@ -392,7 +398,7 @@ impl StoredCopies {
             .map(|name| {
                 let (objects, key, layout) = (self.objects.clone(), self.key(&name), layout.clone());
                 // A task of its own: unpacking takes longer than reading.
-                let task = runtime.spawn(async move {
+                let task = pool.hand_off(supervisor, async move {
                     let bytes = get(&objects, &key).await?;
                     let length = bytes.len();
                     let read = Reader::open::<()>(&key, bytes);

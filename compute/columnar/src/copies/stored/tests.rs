@@ -76,7 +76,11 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     assert!(!other.has(tree(1), &ids(&[0])), "it has not looked yet");
     other.refresh().await.expect("a manifest");
     assert!(other.has(tree(1), &ids(&[0, 2])) && !other.has(tree(1), &ids(&[1])) && !other.has(tree(2), &[]));
-    let loaded = other.load(tree(1), layout, &Handle::current()).await.expect("loaded").expect("there is one");
+    let loaded = other
+        .load(tree(1), layout, (&Pool::of_test(), &Supervisor::background()))
+        .await
+        .expect("loaded")
+        .expect("there is one");
     assert_eq!((loaded.at, loaded.leaves, loaded.changed.len()), (LSN, leaves(), 0));
     for (found, expected) in loaded.copy.segments.iter().zip(&renewed.segments) {
         let (found, expected) = (&found.segment, &expected.segment);
@@ -92,7 +96,10 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     }
     let altered =
         |columns| Ok(Layout { columns, types: vec![DataType::INT8.into(), DataType::CITEXT.into()], cache: cache() });
-    assert!(matches!(other.load(tree(1), altered, &Handle::current()).await, Err(StoredError::OtherTypes)));
+    assert!(matches!(
+        other.load(tree(1), altered, (&Pool::of_test(), &Supervisor::background())).await,
+        Err(StoredError::OtherTypes)
+    ));
     // It is left to the compute that keeps it.
     other.save(tree(1), (&renewed, at, &leaves()), None).await.expect("nothing to do");
     assert_eq!(count(&objects).await, 4);
@@ -110,11 +117,13 @@ async fn damaged_copies_are_stored_anew() {
     }
     let other = copies(&objects, 1 << 20);
     other.refresh().await.expect("a manifest");
-    assert!(other.load(tree(1), layout, &Handle::current()).await.is_err());
+    assert!(other.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.is_err());
     other.give_up(tree(1));
     assert!(!other.has(tree(1), &ids(&[0])), "nobody tries again");
     other.save(tree(1), (&all, at, &leaves()), None).await.expect("stored");
-    assert!(other.load(tree(1), layout, &Handle::current()).await.expect("loaded").is_some());
+    assert!(
+        other.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.expect("loaded").is_some()
+    );
 }
 
 #[tokio::test]
@@ -149,8 +158,11 @@ async fn copies_expire_with_the_history_that_they_may_show() {
     assert_eq!(count(&objects).await, 3);
     copies.save(tree(1), (&table, Lsn(400), &leaves()), Some(&second)).await.expect("stored");
     for (number, rows) in [(1, 7), (2, 10)] {
-        let loaded =
-            copies.load(tree(number), layout, &Handle::current()).await.expect("loaded").expect("there is one");
+        let loaded = copies
+            .load(tree(number), layout, (&Pool::of_test(), &Supervisor::background()))
+            .await
+            .expect("loaded")
+            .expect("there is one");
         assert_eq!((loaded.copy.segments[0].segment.rows, loaded.changed.len()), (rows, 0));
     }
 }
@@ -183,10 +195,15 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
         let next = copies(&objects, 1 << 20);
         next.refresh().await.expect("a manifest");
         assert_eq!(next.has(tree(2), &[]), name != "manifest", "the other table is kept");
-        assert!(!matches!(next.load(tree(1), layout, &Handle::current()).await, Ok(Some(_))), "{name}");
+        assert!(
+            !matches!(next.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await, Ok(Some(_))),
+            "{name}"
+        );
         next.give_up(tree(1));
         next.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
-        assert!(next.load(tree(1), layout, &Handle::current()).await.expect("loaded").is_some());
+        assert!(
+            next.load(tree(1), layout, (&Pool::of_test(), &Supervisor::background())).await.expect("loaded").is_some()
+        );
         assert_eq!(*found.lock(), [discarded(&key)], "{name}, {scrubs}");
     }
 }
@@ -211,7 +228,11 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
                 .await
                 .expect("stored");
         }
-        let loaded = new.load(tree(3), layout, &Handle::current()).await.expect("loaded").expect("there is one");
+        let loaded = new
+            .load(tree(3), layout, (&Pool::of_test(), &Supervisor::background()))
+            .await
+            .expect("loaded")
+            .expect("there is one");
         assert_eq!(loaded.copy.segments[0].segment.keys().unwrap(), segment(300).keys().unwrap());
     }
 }

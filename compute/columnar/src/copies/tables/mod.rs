@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::priority::lower_priority;
+use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::{
     Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy,
 };
@@ -382,10 +382,10 @@ impl Tables {
 
     /// `loads`: there is no copy yet, and the object store may have one.
     fn read_in_background(self: &Arc<Self>, source: TableSource, loads: bool) {
-        if self.begin_work(source.table.tree) {
+        let tree = source.table.tree;
+        if self.begin_work(tree) {
             let tables = self.clone();
-            std::thread::spawn(move || {
-                lower_priority();
+            let started = Supervisor::background().start_thread("columnar-copy", move || {
                 let _busy = Busy(&tables, source.table.tree);
                 let _reading = tables.reading.lock();
                 let is_loaded = loads && {
@@ -396,6 +396,10 @@ impl Tables {
                     tracing::info!(table = source.table.name, %error, "cannot build a columnar copy of a table");
                 }
             });
+            if let Err(error) = started {
+                drop(Busy(self, tree));
+                tracing::warn!(%error, "cannot build a columnar copy of a table");
+            }
         }
     }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::handoff::Delegation;
 use alluvium_base::store::Interrupt;
+use alluvium_base::supervision::wait_interrupt;
 use alluvium_storage::TreeId;
 use alluvium_storage::object::ObjectStore;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::{TableSource, Tables};
@@ -16,7 +17,7 @@ use crate::columns::id::ColumnId;
 use crate::copies::changed::{Version, ranges_of};
 use crate::copies::layout::Layout;
 use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
-use crate::execution::part::{INTERRUPT_POLL, wait};
+use crate::execution::pool::{INTERRUPT_POLL, Pool};
 
 /// How long the store may take to say what it has.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -26,16 +27,16 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 /// The object store, and how it is reached from threads of queries.
 pub(crate) struct Storing {
     copies: StoredCopies,
-    runtime: Handle,
+    pool: Pool,
     asked: Mutex<Option<Instant>>,
     /// Held while a copy is loaded: a second query finds it in memory afterwards.
     loading: Mutex<()>,
 }
 
 impl Storing {
-    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize, runtime: Handle) -> Storing {
+    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize, pool: Pool) -> Storing {
         let copies = StoredCopies::new(objects, prefix, limit_bytes);
-        Storing { copies, runtime, asked: Mutex::default(), loading: Mutex::default() }
+        Storing { copies, pool, asked: Mutex::default(), loading: Mutex::default() }
     }
 
     /// Whether there is a copy with these columns.
@@ -53,10 +54,14 @@ impl Storing {
         };
         if is_due {
             let refresh = async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await };
-            match self.runtime.block_on(refresh) {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "cannot list the columnar table copies in the object store"),
-                Err(_) => tracing::warn!("timed out listing the columnar table copies in the object store"),
+            match self.pool.wait(&wait_interrupt().unwrap_or_default(), refresh) {
+                // The statement fails at its next poll, and the next one asks again.
+                Err(_) => *self.asked.lock() = None,
+                Ok(Ok(Ok(()))) => {}
+                Ok(Ok(Err(error))) => {
+                    tracing::warn!(%error, "cannot list the columnar table copies in the object store")
+                }
+                Ok(Err(_)) => tracing::warn!("timed out listing the columnar table copies in the object store"),
             }
         }
         self.copies.has(tree, columns)
@@ -104,7 +109,9 @@ impl Tables {
     fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
         let (table, began) = (&source.table, Instant::now());
         let layout = |columns| Layout::new(table, columns, &self.cache);
-        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, layout, &storing.runtime))?;
+        let delegation = Delegation::apart_from(interrupt);
+        let loading = storing.copies.load(table.tree, layout, (&storing.pool, delegation.supervisor()));
+        let loaded = storing.pool.wait(interrupt, loading)?;
         let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
@@ -153,7 +160,7 @@ impl Tables {
         // What a lost end of the log could take back is not stored.
         store.block_until_durable(version.at)?;
         let saving = storing.copies.save(tree, (&version.copy, version.at, &leaves), before.as_ref());
-        let stored = storing.runtime.block_on(saving);
+        let stored = storing.pool.wait(&wait_interrupt().unwrap_or_default(), saving)?;
         let (stored, rebuilt) = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
         if let Some(rebuilt) = rebuilt {
             self.install(source, Version { copy: Arc::new(rebuilt), ..version }, Some(&newest));

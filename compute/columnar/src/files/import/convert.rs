@@ -14,12 +14,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::{memory, supervision};
 use alluvium_executor::copy::utf8;
 use alluvium_types::cast::{CastContext, can_cast, cast};
 use alluvium_types::datetime::{DAY_US, check_date, check_timestamp};
 use alluvium_types::functions::{EvalContext, to_jsonb};
 use alluvium_types::json::{Draft, Jsonb};
-use alluvium_types::{BaseType, Category, DataType, Datum, Interval, Numeric, json, text};
+use alluvium_types::{BaseType, Category, DataType, Datum, Interval, Numeric, Parts, json, text};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{
     DataType as Arrow, Date32Type, Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type, Int8Type,
@@ -108,12 +109,13 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
             if from == to { Ok(value) } else { cast(&value, from, to, false, eval) }
         }
         _ if let Some((element, item, levels)) = elements_of(shape, to) => {
-            let (mut lengths, mut elements) = (Vec::with_capacity(levels), Vec::new());
+            let mut lengths = Vec::with_capacity(levels);
+            let mut elements = Parts::default();
             flatten((array, row), 0, levels, &mut lengths, &mut |array, row| {
-                value(item, array, row, element, eval).map(|value| elements.push(value))
+                elements.push(value(item, array, row, element, eval)?)
             })?;
             let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
-            Ok(Datum::Array(Arc::new(alluvium_types::Array { element, dimensions, elements })))
+            Ok(elements.into_array(element, dimensions))
         }
         _ if is(to, BaseType::Jsonb) => document(shape, array, row, eval).map(Datum::Jsonb),
         _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),
@@ -155,6 +157,14 @@ fn json_text(document: &Jsonb) -> Result<String> {
 
 /// A value as `to_jsonb` would give it. The keys of a map become strings.
 fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Jsonb> {
+    supervision::poll()?;
+    // The parts can be far larger than the arrays that they are made of: each item of a list repeats the names of a struct.
+    let mut parts_bytes = 0;
+    let mut part = |shape, array: &dyn Array, row, key_bytes: usize| {
+        let part = document(shape, array, row, eval)?;
+        parts_bytes += size_of::<Jsonb>() + key_bytes + part.bytes().len();
+        memory::check_value_bytes(parts_bytes).map(|()| part)
+    };
     Ok(match shape {
         _ if is_null(shape, array, row) => Draft::Null.build()?,
         Shape::Leaf(leaf) => {
@@ -163,13 +173,13 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
         }
         Shape::List(item) => {
             let list = array.as_list::<i32>();
-            let items = span(list.value_offsets(), row).map(|at| document(item, list.values(), at, eval));
+            let items = span(list.value_offsets(), row).map(|at| part(item, list.values(), at, 0));
             let items = items.collect::<Result<Vec<_>>>()?;
             Draft::array(items.iter().map(Jsonb::root))?.build()?
         }
         Shape::Struct(fields) => {
             let fields = fields.iter().zip(array.as_struct().columns());
-            let pairs = fields.map(|((name, field), column)| Ok((name.clone(), document(field, column, row, eval)?)));
+            let pairs = fields.map(|((name, field), column)| Ok((name.clone(), part(field, column, row, name.len())?)));
             object(pairs)?
         }
         Shape::Map(entry) => {
@@ -177,7 +187,8 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
             let pairs = span(map.value_offsets(), row).map(|at| {
                 let key = document(&entry[0], map.keys(), at, eval)?;
                 let key = key.root().as_str().map_or_else(|| json_text(&key), |text| Ok(text.to_owned()))?;
-                Ok((key, document(&entry[1], map.values(), at, eval)?))
+                let value = part(&entry[1], map.values(), at, key.len())?;
+                Ok((key, value))
             });
             object(pairs)?
         }

@@ -4,19 +4,22 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::handoff::Supervisor;
+use alluvium_base::{memory, supervision};
 use alluvium_storage::object::{ForeignObject, ObjectError, ObjectStore};
 use bytes::Bytes;
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
+use crate::execution::pool::Pool;
 use crate::files::export::store_failed;
 
 /// An object that is being imported.
 pub(super) struct Object {
     store: ObjectStore,
     object: ForeignObject,
-    runtime: Handle,
+    pool: Pool,
+    supervisor: Supervisor,
     /// Bounds the requests of the statement.
     requests: Arc<Semaphore>,
     /// The end of the object, once it has been read. It is all of a small Parquet file.
@@ -40,10 +43,10 @@ impl Object {
     pub(super) fn new(
         store: ObjectStore,
         object: ForeignObject,
-        runtime: Handle,
+        (pool, supervisor): (Pool, Supervisor),
         requests: Arc<Semaphore>,
     ) -> Arc<Object> {
-        Arc::new(Object { store, object, runtime, requests, tail: OnceLock::new() })
+        Arc::new(Object { store, object, pool, supervisor, requests, tail: OnceLock::new() })
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -60,7 +63,7 @@ impl Object {
     /// `range` lies within the object.
     fn request(self: &Arc<Self>, range: Range<u64>) -> Request {
         let this = self.clone();
-        Request(self.runtime.spawn(async move {
+        Request(self.pool.hand_off(&self.supervisor, async move {
             if range.is_empty() {
                 return Ok(Bytes::new());
             }
@@ -70,6 +73,7 @@ impl Object {
                 return Ok(tail.slice(start as usize..(start + range.end - range.start) as usize));
             }
             let _permit = this.requests.acquire().await;
+            supervision::poll()?;
             let replaced = || SqlError::new(SqlState::IO_ERROR, "the object was replaced while it was being read");
             this.store.read(&this.object, range).await.map_err(read_failed)?.ok_or_else(replaced)
         }))
@@ -82,7 +86,7 @@ struct Request(JoinHandle<Result<Bytes>>);
 impl Request {
     fn wait(mut self, object: &Object) -> Result<Bytes> {
         let lost = |_| Err(SqlError::internal("a read from the object store was aborted"));
-        object.runtime.block_on(&mut self.0).unwrap_or_else(lost)
+        object.pool.wait(object.supervisor.interrupt(), &mut self.0)?.unwrap_or_else(lost)
     }
 }
 
@@ -145,6 +149,7 @@ impl Download {
         if first.len() == length {
             return Ok(Some(first));
         }
+        let _reserved = memory::reserve(length)?;
         let mut all = Vec::with_capacity(length);
         all.extend_from_slice(&first);
         while all.len() < length {

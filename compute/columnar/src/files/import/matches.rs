@@ -12,7 +12,7 @@ use futures::stream::{self, BoxStream};
 use glob::{MatchOptions, Pattern};
 
 use super::download::failed;
-use crate::execution::part::{Workers, wait};
+use crate::execution::part::Workers;
 
 /// Most files of one statement without NEW_FILES.
 pub(super) const MAX_FILES: usize = 100_000;
@@ -76,7 +76,7 @@ impl Matches {
     ) -> Result<Self> {
         let (listed, glob) = match compile(pattern)? {
             Some((below, glob)) => (store.find_below(below).map_err(failed)?.fuse().boxed(), Some(glob)),
-            None => (stream::iter([wait(&workers.handle(), &interrupt, store.find(pattern))?]).boxed(), None),
+            None => (stream::iter([workers.pool.wait(&interrupt, store.find(pattern))?]).boxed(), None),
         };
         Ok(Self { listed, glob, store, workers, interrupt })
     }
@@ -84,9 +84,9 @@ impl Matches {
 
 impl Listing for Matches {
     fn next_batch(&mut self) -> Result<Vec<ForeignObject>> {
-        let (runtime, mut batch) = (self.workers.handle(), Vec::new());
+        let mut batch = Vec::new();
         while batch.len() < BATCH_FILES
-            && let Some(found) = wait(&runtime, &self.interrupt, self.listed.next())?
+            && let Some(found) = self.workers.pool.wait(&self.interrupt, self.listed.next())?
         {
             match found {
                 Ok(object) if self.glob.as_ref().is_none_or(|glob| glob.matches_with(object.key(), OPTIONS)) => {

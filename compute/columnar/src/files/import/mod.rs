@@ -7,7 +7,8 @@
 //!
 //! Rows are inserted in the order of the files' names and of their rows, so that defaults, triggers and errors are those of a
 //! serial COPY. Memory does not depend on the size of a file or of a row group: [`OPEN_FILES`] are read at once, each a few
-//! windows (`download`) and a bounded queue of pieces ahead.
+//! windows (`download`) and a bounded queue of pieces ahead. The threads and the workers are supervised for the statement: their memory
+//! counts for it, and they stop when it ends.
 
 mod convert;
 mod download;
@@ -20,20 +21,21 @@ mod tests;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::priority::lower_priority;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::handoff::{Delegation, Supervisor};
 use alluvium_base::store::Interrupt;
+use alluvium_base::{blocking, supervision};
 use alluvium_executor::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser};
 use alluvium_storage::object::{ForeignObject, ObjectStore};
 use bytes::Bytes;
 use download::{Download, Object};
 pub(crate) use matches::Matches;
 use parquet_file::DecodedRows;
-use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
-use crate::execution::part::{Workers, wait};
+use crate::execution::part::Workers;
+use crate::execution::pool::Pool;
 
 /// Files that are read at the same time.
 const OPEN_FILES: usize = 4;
@@ -41,6 +43,8 @@ const OPEN_FILES: usize = 4;
 const MAX_REQUESTS: usize = 16;
 /// Input that is converted at a time, about.
 const PIECE_BYTES: usize = 128 << 10;
+/// A piece that holds more memory than this enters only an empty queue.
+const LARGE_PIECE_BYTES: usize = 2 << 20;
 /// Bytes that one request reads of a file in the text, csv or binary format.
 const WINDOW_BYTES: u64 = 4 << 20;
 
@@ -57,14 +61,20 @@ enum Piece {
 /// The pieces of one file in order, each with the bytes of the file that it stands for.
 struct Queue {
     sender: mpsc::Sender<(JoinHandle<Piece>, u64)>,
-    runtime: Handle,
+    pool: Pool,
+    supervisor: Supervisor,
 }
 
 impl Queue {
-    /// Has a worker make the next piece. Blocks while the queue is full. An error once the statement has ended.
-    fn push(&self, bytes: u64, make: impl FnOnce() -> Piece + Send + 'static) -> Result<()> {
-        let piece = self.runtime.spawn(async move { make() });
-        self.sender.blocking_send((piece, bytes)).map_err(|_| SqlError::internal("the COPY has ended"))
+    /// Has a worker make the next piece, of input that takes `held_bytes` of memory. Blocks while the queue is full. An error once the
+    /// statement has ended.
+    fn push(&self, file_bytes: u64, held_bytes: usize, make: impl FnOnce() -> Piece + Send + 'static) -> Result<()> {
+        let places = if held_bytes > LARGE_PIECE_BYTES { self.sender.max_capacity() } else { 1 };
+        // The interrupt does not end this wait, because the error of the interrupt must be queued too.
+        let room = blocking::block_on(self.sender.reserve_many(places)).ok().and_then(|mut places| places.next());
+        let place = room.ok_or_else(|| SqlError::internal("the COPY has ended"))?;
+        place.send((self.pool.hand_off(&self.supervisor, async move { make() }), file_bytes));
+        Ok(())
     }
 }
 
@@ -75,7 +85,7 @@ pub(crate) fn run(
     copy: &mut CopyIn,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let found = wait(&workers.handle(), interrupt, matches::find(store, pattern))??;
+    let found = workers.pool.wait(interrupt, matches::find(store, pattern))??;
     feed((store, workers), found, copy, interrupt)
 }
 
@@ -85,7 +95,9 @@ fn feed(
     copy: &mut CopyIn,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    let runtime = workers.handle();
+    let pool = &workers.pool;
+    let delegation = Delegation::of(interrupt);
+    let supervisor = delegation.supervisor();
     let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MAX_REQUESTS)));
     progress.bytes_total.add(found.iter().map(ForeignObject::bytes).sum());
     let (mut found, mut open) = (found.into_iter(), VecDeque::new());
@@ -93,13 +105,13 @@ fn feed(
         for object in found.by_ref().take(OPEN_FILES - open.len()) {
             let (sender, pieces) = mpsc::channel((2 * workers.partitions).clamp(4, 16));
             open.push_back((object.key().to_owned(), object.bytes(), pieces));
-            let object = Object::new(store.clone(), object, runtime.clone(), requests.clone());
-            start_reader(object, copy, Queue { sender, runtime: runtime.clone() })?;
+            let object = Object::new(store.clone(), object, (pool.clone(), supervisor.clone()), requests.clone());
+            start_reader(object, copy, Queue { sender, pool: pool.clone(), supervisor: supervisor.clone() })?;
         }
         let Some((name, mut bytes_left, mut pieces)) = open.pop_front() else { return Ok(()) };
         copy.begin_file(&name);
         loop {
-            let next = wait(&runtime, interrupt, async {
+            let next = pool.wait(interrupt, async {
                 let (piece, bytes) = pieces.recv().await?;
                 Some((piece.await.ok()?, bytes.min(bytes_left)))
             })?;
@@ -123,18 +135,16 @@ fn feed(
 /// Starts the thread that reads a file. It ends with the file, or when the queue's receiver is dropped.
 fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> {
     let (parser, has_column_list) = (copy.parser().clone(), copy.has_column_list());
+    let supervisor = queue.supervisor.clone();
     let read = move || {
-        lower_priority();
         let outcome = match parser.format() {
             CopyFormat::Parquet => parquet_file::read(&object, &parser, has_column_list, &queue),
             _ => read_stream(&object, &parser, &queue).map_err(BadRow::from),
         };
         // This fails only after the statement has ended.
-        let _ = queue.push(0, || outcome.map_or_else(Piece::Failed, |()| Piece::End));
+        let _ = queue.push(0, 0, || outcome.map_or_else(Piece::Failed, |()| Piece::End));
     };
-    let thread = std::thread::Builder::new().name("import".to_owned()).stack_size(alluvium_base::stack::STACK_BYTES);
-    let started = thread.spawn(read).map(drop);
-    started.map_err(|error| SqlError::new(SqlState::OUT_OF_MEMORY, format!("could not start a thread: {error}")))
+    supervisor.start_thread("import", read)
 }
 
 /// Reads a file in the text, csv or binary format.
@@ -142,15 +152,16 @@ fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) ->
     let (mut download, mut splitter) = (Download::start(object, 0..object.bytes(), WINDOW_BYTES), parser.splitter());
     let mut at = 0;
     while at < object.bytes() {
+        supervision::poll()?;
         let bytes = download.some(at, PIECE_BYTES)?;
         let length = bytes.len() as u64;
         at += length;
         if parser.format() == CopyFormat::Binary {
-            queue.push(length, || Piece::Binary(bytes))?;
+            queue.push(length, 0, || Piece::Binary(bytes))?;
             continue;
         }
         let (mut block, parser) = (splitter.split(&bytes, at == object.bytes()), parser.clone());
-        queue.push(length, move || {
+        queue.push(length, block.held_bytes(), move || {
             parser.parse_ahead(&mut block);
             Piece::Lines(block)
         })?;

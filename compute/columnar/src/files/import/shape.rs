@@ -8,11 +8,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use arrow::datatypes::{DataType, TimeUnit};
 use parquet::basic::{ConvertedType, LogicalType, Type as Physical};
-use parquet::errors::ParquetError;
 use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
-
-/// Deepest nesting of the groups of a schema. Values are converted recursively.
-const MAX_DEPTH: usize = 64;
 
 /// The type of a column, or of a part of one.
 pub(super) enum Shape {
@@ -42,13 +38,10 @@ pub(super) enum Leaf {
 }
 
 /// A schema in which strings, intervals and INT96 are plain bytes.
-pub(super) fn as_bytes(of: &TypePtr, depth: usize) -> parquet::errors::Result<TypePtr> {
+pub(super) fn as_bytes(of: &TypePtr) -> parquet::errors::Result<TypePtr> {
     let info = of.get_basic_info();
     if of.is_group() {
-        if depth > MAX_DEPTH {
-            return Err(ParquetError::General(format!("the schema has more than {MAX_DEPTH} levels")));
-        }
-        let fields = of.get_fields().iter().map(|field| as_bytes(field, depth + 1)).collect::<Result<_, _>>()?;
+        let fields = of.get_fields().iter().map(as_bytes).collect::<Result<_, _>>()?;
         return Ok(Arc::new(Type::GroupType { basic_info: info.clone(), fields }));
     }
     let bytes = match (of.get_physical_type(), info.converted_type()) {

@@ -1,7 +1,11 @@
 //! COPY FROM the object store, under sessions.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use alluvium_base::interrupt::{Announcement, Wait};
 use alluvium_base::testing::MemoryStore;
-use alluvium_session::{Server, Session};
+use alluvium_session::{Scheduler, Server, Session};
 use alluvium_storage::object::RetryPolicy;
 use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
 use arrow::datatypes::Int32Type;
@@ -13,34 +17,40 @@ use super::*;
 use crate::tests::{MUCH, connect, run, try_run};
 use crate::{Columnar, Limits};
 
-struct Bed {
-    session: Session,
+pub(super) struct Bed {
+    pub(super) session: Session,
+    server: Arc<Server>,
+    now_us: Arc<AtomicI64>,
     objects: ObjectStore,
     _directory: TempDir,
 }
 
 impl Bed {
-    fn new(statements: &str) -> Bed {
+    pub(super) fn new(statements: &str) -> Bed {
         Bed::over(ObjectStore::memory(RetryPolicy::none()), statements)
     }
 
     fn over(objects: ObjectStore, statements: &str) -> Bed {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_owned();
-        let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), Arc::new(|| 0)).unwrap();
+        let now_us = Arc::new(AtomicI64::new(0));
+        let time_us = now_us.clone();
+        let clock = Arc::new(move || time_us.load(Ordering::Relaxed));
+        let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), clock).unwrap();
         let operator_memory = server.operator_memory.clone();
         let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, operator_memory };
         let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();
-        let mut session = connect(&Arc::new(server.with_engine(Arc::new(engine))));
+        let server = Arc::new(server.with_engine(Arc::new(engine)));
+        let mut session = connect(&server);
         run(&mut session, statements);
-        Bed { session, objects, _directory: directory }
+        Bed { session, server, now_us, objects, _directory: directory }
     }
 
-    fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub(super) fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
         block_on(self.objects.put(&format!("exports/{name}"), Bytes::copy_from_slice(bytes.as_ref()))).unwrap();
     }
 
-    fn run(&mut self, statements: &str) -> Vec<String> {
+    pub(super) fn run(&mut self, statements: &str) -> Vec<String> {
         run(&mut self.session, statements)
     }
 
@@ -266,7 +276,8 @@ fn reads_cross_windows_and_stay_within_their_range() {
     let content: Vec<u8> = (0..100).collect();
     bed.put("a", &content);
     let found = block_on(bed.objects.find("exports/a")).unwrap();
-    let object = Object::new(bed.objects.clone(), found, runtime.handle().clone(), Arc::new(Semaphore::new(1)));
+    let workers = (runtime.block_on(async { Pool::of_test() }), Supervisor::background());
+    let object = Object::new(bed.objects.clone(), found, workers, Arc::new(Semaphore::new(1)));
     assert_eq!(object.tail(20).unwrap(), content[80..]);
     let mut download = Download::start(&object, 10..95, 7);
     for range in [10..12, 12..40, 41..42, 60..95, 11..30] {
@@ -408,4 +419,94 @@ fn the_reason_of_a_failure_is_cut() {
     bed.put("in/a", "€".repeat(5000));
     bed.run(LOAD);
     assert_eq!(bed.run("SELECT state FROM alluvium_loaded_files('t') WHERE octet_length(reason) < 2100"), ["failed"]);
+}
+
+/// A table whose trigger runs a statement for the value 2, and three files of which the second has that value.
+fn bed_with_bad_second_file(statement: &str) -> Bed {
+    let bed = Bed::new(&format!(
+        "CREATE TABLE t (n int); CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {statement}; RETURN NEW; END $$;
+         CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.n = 2) EXECUTE FUNCTION f()"
+    ));
+    [("in/a", "1"), ("in/b", "2"), ("in/c", "3")].into_iter().for_each(|(name, text)| bed.put(name, text));
+    bed
+}
+
+#[test]
+fn a_file_whose_load_never_returns_is_given_up_after_two_attempts() {
+    // Whether a load has ended in the trigger of the second file, with nothing of its transaction committed.
+    let dies = |bed: &Bed| {
+        let mut session = connect(&bed.server);
+        session.context().interrupt.set_observer(Box::new(|announcement| {
+            if announcement == Announcement::Wait(Wait::Sleep) {
+                resume_unwind(Box::new(()));
+            }
+        }));
+        catch_unwind(AssertUnwindSafe(|| run(&mut session, LOAD))).is_err()
+    };
+    let mut bed = bed_with_bad_second_file("PERFORM pg_sleep(0.001)");
+    assert_eq!([dies(&bed), dies(&bed), dies(&bed), dies(&bed)], [true, true, false, false]);
+    assert_eq!(bed.run(STATES), ["a loaded, b failed, c loaded"]);
+    // After one such end, the file is still loaded.
+    bed.run("SELECT alluvium_forget_file('t', 'store://in/b')");
+    assert!(dies(&bed));
+    assert_eq!(bed.load_after(""), "1 2 3");
+}
+
+#[test]
+fn an_attempt_that_returns_with_an_error_is_not_counted() {
+    let mut bed = bed_with_bad_second_file("RAISE query_canceled");
+    for _ in 0..3 {
+        assert_eq!(try_run(&mut bed.session, LOAD).unwrap_err().code(), "57014");
+    }
+    assert_eq!(bed.load_after("DROP TRIGGER f ON t"), "1 2 3");
+}
+
+#[test]
+fn a_file_that_lacks_memory_twice_fails_and_stops_no_other() {
+    let mut bed = bed_with_bad_second_file("RAISE out_of_memory");
+    for state in ["unreadable", "failed"] {
+        assert_eq!(bed.load_after(""), "1 3");
+        assert_eq!(bed.run(STATES), [format!("a loaded, b {state}, c loaded")]);
+    }
+}
+
+#[test]
+fn a_bad_file_fails_one_run_of_its_job() {
+    let mut bed = bed_with_bad_second_file("RAISE 'refused'");
+    bed.run(&format!("CREATE EXTENSION pg_cron; SELECT cron.schedule('1 second', $${LOAD}$$)"));
+    let scheduler = Scheduler::new(bed.server.clone());
+    for _ in 0..2 {
+        bed.now_us.fetch_add(1_000_000, Ordering::Relaxed);
+        scheduler.tick().into_iter().for_each(|run| run.run());
+    }
+    let runs = "SELECT status, return_message LIKE '%in/b%refused%' FROM cron.job_run_details ORDER BY runid";
+    assert_eq!(bed.run(runs), ["failed|t", "succeeded|f"]);
+    assert_eq!(bed.run("SELECT sum(n) FROM t"), ["4"]);
+}
+
+#[test]
+fn values_beyond_those_that_are_made_ahead_are_made_by_the_session() {
+    let rows = 3 * alluvium_executor::copy::AHEAD_BYTES / 1_000_000;
+    let mut bed = Bed::new("CREATE TABLE t (word char(1000000))");
+    for format in ["csv", "parquet"] {
+        let found = bed.run(&format!(
+            "COPY (SELECT generate_series(1, {rows})::text AS word) TO 'store://a' (FORMAT {format});
+             TRUNCATE t; COPY t FROM 'store://a' (FORMAT {format});
+             SELECT count(DISTINCT word::text), min(octet_length(word)) FROM t"
+        ));
+        assert_eq!(found, [format!("{rows}|1000000")], "{format}");
+    }
+}
+
+#[test]
+fn a_line_of_delimiters_is_not_split_to_its_end() {
+    let mut bed = Bed::new("CREATE TABLE t (n int)");
+    bed.put("a", ",".repeat(1 << 20));
+    for format in ["csv", "text"] {
+        let statement = format!("COPY t FROM 'store://a' (FORMAT {format}, DELIMITER ',', HEADER match)");
+        assert_eq!(
+            try_run(&mut bed.session, &statement).unwrap_err().message(),
+            "extra data after last expected column"
+        );
+    }
 }

@@ -1,0 +1,113 @@
+//! [`Pool`]: the engine's threads. Work reaches them only with a supervisor, which the tasks that DataFusion starts for it inherit.
+
+use std::any::Any;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use alluvium_base::blocking;
+use alluvium_base::error::Result;
+use alluvium_base::handoff::Supervisor;
+use alluvium_base::handoff::priority::lower_priority;
+use alluvium_base::stack::STACK_BYTES;
+use alluvium_base::store::Interrupt;
+use datafusion_common_runtime::{JoinSetTracer, set_join_set_tracer};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinHandle;
+use tokio::task::coop::unconstrained;
+
+/// How often a query that waits for its next rows looks whether it is to end.
+pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
+
+tokio::task_local! {
+    /// The supervisor of the running task.
+    static SUPERVISOR: Supervisor;
+}
+
+/// See the module. All of its threads have low priority and the stack of a statement.
+#[derive(Clone)]
+pub(crate) struct Pool(Handle);
+
+impl Pool {
+    /// Starts so many workers. They end with the runtime.
+    pub(crate) fn start(workers: usize) -> std::io::Result<(Runtime, Pool)> {
+        // It fails only if an earlier engine of this process has set it.
+        let _ = set_join_set_tracer(&Inherit);
+        // UNSUPERVISED: these are the threads of the pool, whose tasks are supervised one by one.
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(workers)
+            .thread_name("columnar")
+            .thread_stack_size(STACK_BYTES)
+            .enable_all()
+            .on_thread_start(lower_priority)
+            .build()?;
+        let pool = Pool(runtime.handle().clone());
+        Ok((runtime, pool))
+    }
+
+    /// The runtime of a test as a pool.
+    #[cfg(test)]
+    pub(crate) fn of_test() -> Pool {
+        Pool(Handle::current())
+    }
+
+    /// Starts a task on the workers.
+    pub(crate) fn hand_off<F>(&self, supervisor: &Supervisor, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        // UNSUPERVISED: this is the hand-off itself.
+        self.0.spawn(supervised(supervisor, task))
+    }
+
+    /// Starts work that may block, on a thread beside the workers.
+    pub(crate) fn hand_off_blocking<T: Send + 'static>(
+        &self,
+        supervisor: Supervisor,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        // UNSUPERVISED: this is the hand-off itself.
+        self.0.spawn_blocking(move || supervisor.run(work))
+    }
+
+    /// Waits for a future, until the statement is interrupted. The caller is parked rather than woken by the runtime's timers, which
+    /// stand still while all of its threads are busy. Threads that a library starts for the future belong to this pool.
+    pub(crate) fn wait<T>(&self, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
+        let _runtime = self.0.enter();
+        let waker = blocking::waker();
+        let mut future = std::pin::pin!(unconstrained(future));
+        loop {
+            interrupt.check()?;
+            if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return Ok(done);
+            }
+            blocking::park(INTERRUPT_POLL);
+        }
+    }
+}
+
+fn supervised<F: Future>(supervisor: &Supervisor, task: F) -> impl Future<Output = F::Output> + use<F> {
+    supervisor.task(SUPERVISOR.scope(supervisor.clone(), task))
+}
+
+/// Gives DataFusion's tasks the supervisor of the task that starts them.
+struct Inherit;
+
+type Outcome = Box<dyn Any + Send>;
+
+/// The supervisor of the running task. Work that an operator starts outside any task still gets a memory account.
+fn inherited() -> Supervisor {
+    SUPERVISOR.try_with(Supervisor::clone).unwrap_or_else(|_| Supervisor::background())
+}
+
+impl JoinSetTracer for Inherit {
+    fn trace_future(&self, task: BoxFuture<'static, Outcome>) -> BoxFuture<'static, Outcome> {
+        supervised(&inherited(), task).boxed()
+    }
+
+    fn trace_block(&self, work: Box<dyn FnOnce() -> Outcome + Send>) -> Box<dyn FnOnce() -> Outcome + Send> {
+        let supervisor = inherited();
+        Box::new(move || supervisor.run(work))
+    }
+}

@@ -1,0 +1,227 @@
+//! Reads a Parquet file for COPY FROM: its footer, then the pages of the columns that are needed, row group by row group.
+//!
+//! ```text
+//! footer ─▶ schema            group ─▶ pages ─▶ codec ─▶ expansion ─▶ budget ─▶ the library's decoders ─▶ arrays
+//! ```
+//!
+//! A file is hostile input, and the library trusts the depths, counts and sizes in it. So the library reads no footer, header or
+//! compressed stream. It gets a schema of bounded size, and pages whose decoded size has been measured and charged.
+
+mod budget;
+mod codec;
+mod encodings;
+mod expansion;
+mod footer;
+mod group;
+mod pages;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod thrift;
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision;
+use alluvium_executor::copy::{AHEAD_BYTES, BadRow, CopyIn, FieldColumn, LineParser};
+use alluvium_types::Datum;
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use parquet::arrow::{FieldLevels, ProjectionMask, parquet_to_arrow_field_levels, parquet_to_arrow_schema};
+use parquet::file::metadata::{FileMetaData, ParquetMetaData};
+use parquet::schema::types::{SchemaDescPtr, SchemaDescriptor, Type};
+
+use self::footer::Footer;
+use self::group::Group;
+use super::Queue;
+use super::convert::{is_convertible, type_name, value};
+use super::download::Object;
+use super::shape::{Shape, as_bytes};
+
+fn beyond_limit(message: String) -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+}
+
+fn invalid(reason: impl Display) -> SqlError {
+    SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "invalid Parquet file").with_detail(reason.to_string())
+}
+
+/// Calls a library, which may panic on some damaged files.
+fn guarded<T, E: Display>(call: impl FnOnce() -> Result<T, E>) -> Result<T> {
+    match std::panic::catch_unwind(AssertUnwindSafe(call)) {
+        Ok(outcome) => outcome.map_err(invalid),
+        Err(_) => Err(invalid("The data is damaged.")),
+    }
+}
+
+/// The column of the file that a column of the COPY reads.
+struct Source {
+    /// Its position among the top-level fields of the schema.
+    root: usize,
+    /// Its primitive columns.
+    leaves: Range<usize>,
+    /// A schema that has only this column, with the same in the two forms that the library's reader asks for.
+    schema: SchemaDescPtr,
+    levels: FieldLevels,
+    metadata: ParquetMetaData,
+    shape: Shape,
+    needs_session: bool,
+}
+
+/// A file whose columns have been matched with those of the COPY.
+struct File {
+    rows: u64,
+    /// One for each column of the parser.
+    sources: Vec<Source>,
+    parser: Arc<LineParser>,
+}
+
+/// Queues all rows of a file.
+pub(super) fn read(
+    object: &Arc<Object>,
+    parser: &Arc<LineParser>,
+    has_column_list: bool,
+    queue: &Queue,
+) -> Result<(), BadRow> {
+    let mut footer = Footer::read(object)?;
+    let file = Arc::new(File::open(&mut footer, parser, has_column_list)?);
+    let mut groups = footer.groups.iter().map(|group| Group::start(&file, object, group));
+    let mut next = groups.next();
+    while let Some(group) = next {
+        // Its first windows are downloaded while this group is decoded.
+        next = groups.next();
+        group?.read(queue)?;
+    }
+    Ok(())
+}
+
+/// The position of a column among the names of a file. Case is ignored if no name is exactly the same.
+fn position_of(name: &str, names: &[&str]) -> Result<usize> {
+    let mut found: Vec<_> = (0..names.len()).filter(|at| names[*at] == name).collect();
+    if found.is_empty() {
+        found.extend((0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(name)));
+    }
+    match found[..] {
+        [position] => Ok(position),
+        [] => Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist in the file"))
+            .with_hint("List the columns to read in the COPY statement. The others get their defaults.")),
+        _ => Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column \"{name}\" occurs twice in the file"))),
+    }
+}
+
+impl Source {
+    /// The source of `column` in the top-level field `root`. `declared` has a type for each primitive column of `file`.
+    fn new(column: &FieldColumn, root: usize, file: &SchemaDescriptor, declared: &[DataType]) -> Result<Source> {
+        let field = guarded(|| as_bytes(&file.root_schema().get_fields()[root]))?;
+        let alone = guarded(|| Type::group_type_builder("").with_fields(vec![field]).build())?;
+        let schema = Arc::new(SchemaDescriptor::new(Arc::new(alone)));
+        let first_leaf = (0..file.num_columns()).take_while(|leaf| file.get_column_root_idx(*leaf) < root).count();
+        let leaves = first_leaf..first_leaf + schema.num_columns();
+        let read = guarded(|| parquet_to_arrow_schema(&schema, None))?;
+        let read = read.fields().first().ok_or_else(empty_group)?;
+        let mut described = leaves.clone().map(|leaf| (&*file.columns()[leaf], &declared[leaf]));
+        let shape = Shape::of(read.data_type(), &mut described)?;
+        if !is_convertible(&shape, column.data_type) {
+            let to = column.data_type.builtin_name();
+            let message = format!("column \"{}\" is of type {to} but the file has {}", column.name, type_name(&shape));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let levels = guarded(|| parquet_to_arrow_field_levels(&schema, ProjectionMask::all(), None))?;
+        let metadata = ParquetMetaData::new(FileMetaData::new(1, 0, None, None, schema.clone(), None), Vec::new());
+        Ok(Source { root, leaves, schema, levels, metadata, shape, needs_session: column.needs_session() })
+    }
+}
+
+fn empty_group() -> SqlError {
+    SqlError::unsupported("a Parquet file with an empty group in its schema")
+}
+
+impl File {
+    fn open(footer: &mut Footer, parser: &Arc<LineParser>, has_column_list: bool) -> Result<File, BadRow> {
+        let schema = SchemaDescriptor::new(footer.schema.clone());
+        if footer.groups.iter().any(|group| group.chunks.len() != schema.num_columns()) {
+            return Err(invalid("A row group does not have the columns of the schema.").into());
+        }
+        let declared = schema::declared_types(&schema, footer.arrow_schema.take())?;
+        if declared.len() != schema.num_columns() {
+            return Err(empty_group().into());
+        }
+        let names: Vec<&str> = schema.root_schema().get_fields().iter().map(|field| field.name()).collect();
+        let source = |column: &FieldColumn| {
+            supervision::poll()?;
+            Source::new(column, position_of(&column.name, &names)?, &schema, &declared)
+        };
+        let sources =
+            parser.columns().iter().map(|column| source(column).map_err(|e| BadRow::in_column(e, &column.name)));
+        let sources: Vec<Source> = sources.collect::<Result<_, _>>()?;
+        if !has_column_list
+            && let Some(extra) = (0..names.len()).find(|root| sources.iter().all(|source| source.root != *root))
+        {
+            let message = format!("extra column \"{}\" in the file", names[extra]);
+            let hint = "List the columns to read in the COPY statement.";
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint(hint).into());
+        }
+        Ok(File { rows: footer.rows, sources, parser: parser.clone() })
+    }
+
+    /// An error of a column of the COPY.
+    fn in_column(&self, error: SqlError, position: usize) -> BadRow {
+        BadRow::in_column(error, &self.parser.columns()[position].name)
+    }
+}
+
+/// Consecutive rows of a file.
+pub(super) struct DecodedRows {
+    file: Arc<File>,
+    /// One for each column of the COPY.
+    arrays: Vec<ArrayRef>,
+    rows: usize,
+    /// Row after row, without the columns that need the session. They end before the first bad value, which the session's thread
+    /// converts again and reports, or at [`AHEAD_BYTES`].
+    values: Vec<Datum>,
+}
+
+impl DecodedRows {
+    fn convert(file: Arc<File>, arrays: Vec<ArrayRef>, rows: usize) -> DecodedRows {
+        let mut decoded = DecodedRows { file, arrays, rows, values: Vec::new() };
+        let sources = &decoded.file.sources;
+        let positions: Vec<usize> = (0..sources.len()).filter(|position| !sources[*position].needs_session).collect();
+        let mut values = Vec::with_capacity(rows * positions.len());
+        let cells = (0..rows).flat_map(|row| positions.iter().map(move |position| (row, *position)));
+        let mut bytes = 0;
+        values.extend(cells.map_while(|(row, position)| {
+            let value = supervision::poll().and_then(|()| decoded.value(row, position)).ok()?;
+            bytes += size_of::<Datum>() + value.heap_bytes();
+            (bytes <= AHEAD_BYTES).then_some(value)
+        }));
+        decoded.values = values;
+        decoded
+    }
+
+    #[inline]
+    fn value(&self, row: usize, position: usize) -> Result<Datum> {
+        let File { sources, parser, .. } = &*self.file;
+        let to = parser.columns()[position].data_type;
+        value(&sources[position].shape, self.arrays[position].as_ref(), row, to, parser.eval())
+    }
+
+    /// Runs on the session's thread.
+    pub(super) fn insert_into(mut self, copy: &mut CopyIn) -> Result<()> {
+        let mut converted = std::mem::take(&mut self.values).into_iter();
+        for row in 0..self.rows {
+            copy.push_row(|fields| {
+                for (position, source) in self.file.sources.iter().enumerate() {
+                    fields.push(match if source.needs_session { None } else { converted.next() } {
+                        Some(value) => value,
+                        None => self.value(row, position).map_err(|error| self.file.in_column(error, position))?,
+                    });
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}
