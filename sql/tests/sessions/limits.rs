@@ -40,6 +40,10 @@ fn cases() -> Vec<(&'static str, String)> {
         ("dimensions", format!("select array_agg(a) from (values ({six})) as v (a)")),
         ("dimensions", format!("select array(select {six})")),
         ("dimensions", format!("do $$ declare a int[]; begin a{} = 1; end $$", "[1]".repeat(60))),
+        (
+            "values of one row of a query",
+            format!("select distinct {} from (select repeat('x', 20 << 20) a offset 0) s", list(1000, "a")),
+        ),
         ("elements", "select array_fill(0, array[1342177270])".into()),
         ("nesting of a `jsonb`", "select (repeat('[', 10000) || repeat(']', 10000))::jsonb".into()),
         ("nesting of a `jsonpath`", "select (repeat('(', 2000) || '1' || repeat(')', 2000))::jsonpath".into()),
