@@ -59,6 +59,30 @@ fn replication() {
         .run(30_000);
 }
 
+#[test]
+fn xml() {
+    Target { name: "xml", function: targets::xml, has_header: false, corpus: corpus("xml") }.run(600);
+}
+
+#[test]
+fn pgp() {
+    Target { name: "pgp", function: targets::pgp, has_header: true, corpus: corpus("pgp") }.run(600);
+}
+
+#[cfg(feature = "columnar")]
+#[test]
+fn parquet() {
+    // A line of this corpus names a file that another program has written, and one of its columns.
+    let input = |line: &Vec<u8>| {
+        let line = std::str::from_utf8(line).expect("the line is text");
+        let (file, column) = line.split_once(' ').expect("a file and a column");
+        let path = repository().join("compute/columnar/src/files/import/fixtures").join(file);
+        targets::parquet_form(column, &std::fs::read(path).expect("the file exists"))
+    };
+    let inputs = corpus("parquet").iter().map(input).collect();
+    Target { name: "parquet", function: targets::parquet, has_header: true, corpus: inputs }.run(400);
+}
+
 struct Target {
     name: &'static str,
     function: fn(&[u8]) -> bool,

@@ -1,20 +1,16 @@
 //! Fuzz target for COPY FROM STDIN. The header of an input holds the options, and the rest is the data.
 
 use alluvium_base::error::Result;
-use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Format, RowSink, Session};
-use alluvium_types::functions::EvalContext;
-use alluvium_types::{Datum, text};
+use alluvium_session::Session;
 
+use super::session::{Values, connect, run};
 use super::{accepted, header_and_body, server};
 
 /// Loads the data in one piece and in small ones. The boundaries of messages must not change the outcome.
 pub fn copy(input: &[u8]) -> bool {
     let Some((options, data)) = header_and_body(input) else { return false };
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let request =
-        ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
-    let mut session = server(temporary.path()).connect(request).expect("postgres may connect");
+    let mut session = connect(&server(temporary.path()));
     let [whole, in_pieces] = [usize::MAX, 1 + data.len() % 3].map(|piece_bytes| {
         run(&mut session, "BEGIN; CREATE TABLE t (a int, b text, c text[])").expect("the table is made");
         let rows = accepted(load(&mut session, options, data, piece_bytes));
@@ -34,26 +30,4 @@ fn load(session: &mut Session, options: &str, data: &[u8], piece_bytes: usize) -
     data.chunks(piece_bytes).try_for_each(|piece| session.copy_data(piece))?;
     session.copy_done()?;
     Ok(run(session, "SELECT * FROM t").expect("loaded rows can be read"))
-}
-
-fn run(session: &mut Session, script: &str) -> Result<Values> {
-    let mut values = Values::default();
-    for statement in session.parse_script(script)? {
-        session.run_statement(statement)?;
-        session.fetch_simple(&mut values)?;
-    }
-    Ok(values)
-}
-
-/// The values of all rows, as text.
-#[derive(Debug, Default, PartialEq)]
-struct Values(Vec<Option<String>>);
-
-impl RowSink for Values {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        for (value, column) in row.iter().zip(columns) {
-            self.0.push((!value.is_null()).then(|| text::to_string(value, column.data_type, eval)).transpose()?);
-        }
-        Ok(true)
-    }
 }

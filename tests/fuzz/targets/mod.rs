@@ -6,22 +6,31 @@
 mod change;
 mod client;
 mod copy;
+#[cfg(feature = "columnar")]
+mod parquet;
+mod pgp;
 mod replication;
+mod session;
 mod values;
 mod wire;
+mod xml;
 
 use std::path::Path;
 use std::sync::Arc;
 
+#[cfg(feature = "columnar")]
+pub use self::parquet::{parquet, parquet_form};
 use alluvium_base::error::Result;
 use alluvium_base::testing::MemoryStore;
 use alluvium_session::Server;
 pub use change::{change, change_form};
 pub use client::client;
 pub use copy::copy;
+pub use pgp::pgp;
 pub use replication::replication;
 pub use values::{binary_form, binary_input, text_input};
 pub use wire::wire;
+pub use xml::xml;
 
 /// Ends the header of an input, which selects a type or options. Also separates the messages of [`wire()`].
 pub const SEPARATOR: u8 = b'~';
@@ -51,6 +60,12 @@ fn client_text(bytes: &[u8]) -> Option<&str> {
 fn header_and_body(input: &[u8]) -> Option<(&str, &[u8])> {
     let end = input.iter().position(|byte| *byte == SEPARATOR)?;
     Some((client_text(&input[..end])?, &input[end + 1..]))
+}
+
+/// The bytes before the first occurrence of a mark, and those after it.
+fn split_at_mark<'a>(input: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let start = input.windows(mark.len()).position(|window| window == mark)?;
+    Some((&input[..start], &input[start + mark.len()..]))
 }
 
 /// The value, or `None` after an error that blames the input.
