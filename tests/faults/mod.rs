@@ -15,3 +15,4 @@ pub(crate) mod log_identity;
 pub(crate) mod namespaces;
 pub(crate) mod network;
 pub(crate) mod outage;
+pub(crate) mod tripwires;

@@ -39,6 +39,7 @@ const CRATES: &[&str] = &[
     "benches/workload",
     "alluvium",
     "tests/features",
+    "tests/faults/attacks",
     "tests/history",
     "tests/sql/schedules",
     "tests/sim",

@@ -1,45 +1,10 @@
-//! The statements of the hostile generator. It knows no function by name: the signatures come from the server's catalog.
+//! The family `calls`: large and deep values for every function and operator, inside handlers and recursions.
 
 use alluvium_storage::testing::Random;
-use tokio_postgres::Client;
 
-use super::values::{is_known, magnitude, pick, value};
-
-/// A function, an aggregate or an operator.
-pub struct Signature {
-    pub name: String,
-    /// `f`, `a`, `s` for a set-returning function, or `o`.
-    kind: String,
-    arguments: Vec<String>,
-    result: String,
-}
-
-/// All signatures that take or give a type whose values have no fixed size.
-pub async fn signatures(client: &Client) -> Vec<Signature> {
-    let query = "SELECT proname::text, CASE WHEN proretset THEN 's' ELSE prokind::text END,
-            ARRAY(SELECT format_type(argument, NULL) FROM unnest(proargtypes::oid[]) argument), format_type(prorettype, NULL)
-        FROM pg_proc WHERE prokind IN ('f', 'a') AND pronargs > 0
-            AND oid NOT IN (SELECT oprcode::oid FROM pg_operator)
-        UNION ALL SELECT oprname::text, 'o', array_remove(ARRAY[format_type(nullif(oprleft, 0), NULL), format_type(oprright, NULL)], NULL),
-            format_type(oprresult, NULL) FROM pg_operator
-        ORDER BY 1, 3, 2, 4";
-    let rows = client.query(query, &[]).await.expect("the catalog is read");
-    let all = rows.iter().map(|row| Signature {
-        name: row.get(0),
-        kind: row.get(1),
-        arguments: row.get(2),
-        result: row.get(3),
-    });
-    let grows = |data_type: &String| {
-        let parts = ["any", "text", "json", "[]", "numeric", "bytea", "bit", "ts", "hstore", "ltree", "multi", "char"];
-        parts.iter().any(|part| data_type.contains(part))
-    };
-    let is_callable = |data_type: &String| !["internal", "cstring"].contains(&data_type.as_str());
-    all.filter(|found| {
-        found.arguments.iter().chain([&found.result]).any(grows) && found.arguments.iter().all(is_callable)
-    })
-    .collect()
-}
+use super::catalog::{Signature, concrete, written};
+use super::values::{is_known, value};
+use crate::choices::{magnitude, pick};
 
 /// Constructs that name an operand once. `@` is a boolean.
 const NESTINGS: &[&str] = &[
@@ -73,7 +38,7 @@ const LAYERS: &[&str] = &[
 ];
 
 /// The objects that the statements use, and a role without privileges on anything else.
-pub const SETUP: &str = "
+pub(super) const SETUP: &str = "
     CREATE EXTENSION hstore; CREATE EXTENSION ltree; CREATE EXTENSION citext; CREATE EXTENSION pg_trgm;
     CREATE EXTENSION pgcrypto; CREATE EXTENSION unaccent;
     CREATE ROLE hostile LOGIN;
@@ -90,16 +55,16 @@ pub const SETUP: &str = "
     END $$";
 
 /// Makes the statement of one seed.
-pub struct Generator<'a> {
-    pub random: Random,
-    pub signatures: &'a [Signature],
+pub(super) struct Generator<'a> {
+    pub(super) random: Random,
+    pub(super) signatures: &'a [Signature],
     /// The digits of the largest size.
-    pub digits: u64,
+    pub(super) digits: u64,
 }
 
 impl Generator<'_> {
     /// A statement, and whether it runs at the end of the stack, which takes a while to reach.
-    pub fn statement(&mut self) -> (String, bool) {
+    pub(super) fn statement(&mut self) -> (String, bool) {
         let work = match self.random.below(10) {
             0 => self.nested(NESTINGS, "b", "SELECT @ FROM few"),
             1 => self.nested(LAYERS, "SELECT n FROM few", "SELECT n FROM (@) s WHERE n >= 0 ORDER BY n"),
@@ -157,7 +122,12 @@ impl Generator<'_> {
                 && signature.arguments.iter().any(|of| concrete(of, "text") == result)
         };
         let all: Vec<&Signature> = signatures.iter().filter(feeds_itself).collect();
-        let (first, mut types) = (*pick(&mut self.random, &all), Vec::<String>::new());
+        // A search that is limited to some functions may have no such function.
+        if all.is_empty() {
+            return self.nested(NESTINGS, "b", "SELECT @ FROM few");
+        }
+        let first = *pick(&mut self.random, &all);
+        let mut types = Vec::<String>::new();
         let mut steps = vec![first];
         for other in
             first.arguments.iter().map(|of| concrete(of, "text")).filter(|of| *of != concrete(&first.result, "text"))
@@ -206,25 +176,5 @@ impl Generator<'_> {
         }
         let maker = *pick(&mut self.random, &makers);
         self.call(maker, &mut first)
-    }
-}
-
-/// A type in place of a polymorphic one.
-fn concrete(data_type: &str, element: &str) -> String {
-    match data_type {
-        "anyarray" | "anycompatiblearray" => format!("{element}[]"),
-        "anyrange" => "int4range".to_owned(),
-        "anymultirange" => "int4multirange".to_owned(),
-        "character" => "bpchar".to_owned(),
-        _ if data_type.trim_start_matches('"').starts_with("any") => element.to_owned(),
-        _ => data_type.to_owned(),
-    }
-}
-
-fn written(signature: &Signature, arguments: Vec<String>) -> String {
-    match (signature.kind.as_str(), arguments.as_slice()) {
-        ("o", [left, right]) => format!("({left} {} {right})", signature.name),
-        ("o", [operand]) => format!("({} {operand})", signature.name),
-        _ => format!("\"{}\"({})", signature.name, arguments.join(", ")),
     }
 }

@@ -2,6 +2,8 @@
 
 use alluvium_storage::testing::Random;
 
+use crate::choices::{magnitude, pick};
+
 /// Expressions by type. `#` stands for a size, and `~~` for a depth of nesting.
 const RECIPES: &[(&str, &[&str])] = &[
     (
@@ -95,23 +97,22 @@ const RECIPES: &[(&str, &[&str])] = &[
     ("date", &["'4713-01-01 BC'", "'5874897-01-01'"]),
 ];
 
-/// One of several things.
-pub fn pick<'a, T>(random: &mut Random, things: &'a [T]) -> &'a T {
-    &things[random.below(things.len() as u64) as usize]
-}
-
-/// A number of one to so many digits.
-pub fn magnitude(random: &mut Random, digits: u64) -> u64 {
-    10_u64.pow((digits - 1 - random.below(digits).min(random.below(digits))) as u32) * (1 + random.below(9))
+/// One of the types that have recipes.
+pub(super) fn any_type(random: &mut Random) -> &'static str {
+    match pick(random, RECIPES).0 {
+        // Without a modifier, a column of this type holds a single bit.
+        "bit" => "bit varying",
+        name => name,
+    }
 }
 
 /// Whether there are recipes for a type.
-pub fn is_known(data_type: &str) -> bool {
+pub(super) fn is_known(data_type: &str) -> bool {
     RECIPES.iter().any(|(name, _)| *name == data_type)
 }
 
 /// An expression of a type, with sizes of up to `digits` digits. A type without recipes is read from a hostile text.
-pub fn value(random: &mut Random, data_type: &str, digits: u64) -> String {
+pub(super) fn value(random: &mut Random, data_type: &str, digits: u64) -> String {
     let (_, recipes) = RECIPES.iter().find(|(name, _)| *name == data_type).unwrap_or(&RECIPES[0]);
     let recipe = pick(random, recipes);
     let (size, depth) = (magnitude(random, digits), magnitude(random, digits.min(5)));
