@@ -55,6 +55,21 @@ async fn no_generated_statement_harms_the_server() {
     search(&[Family::Calls], 25).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_generated_expansion_or_document_harms_the_server() {
+    search(&[Family::Expansions, Family::Documents], 16).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_generated_file_harms_the_server() {
+    search(&[Family::Files], 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_generated_change_stops_a_slot() {
+    search(&[Family::Slots], 5).await;
+}
+
 /// A server for attacks that are written by hand.
 struct Server {
     target: Target,
