@@ -25,8 +25,12 @@ jobs:
         include:
           - name: hostile statements
             command: >-
-              ALLUVIUM_HOSTILE_SEED=$SEED ALLUVIUM_HOSTILE_SECONDS=3600 ALLUVIUM_HOSTILE_MEMORY_MIB=1024
-              cargo test --locked --release --test program hostile::no_generated -- --nocapture
+              cargo build --locked --release &&
+              cargo run --locked -p alluvium-attacks -- hostile --binary target/release/alluvium --from "$SEED" --seconds 3600 --memory-mib 1024
+          - name: tripwires
+            command: >-
+              tests/setup && ALLUVIUM_TRIPWIRES_SEED=$SEED ALLUVIUM_TRIPWIRES_SECONDS=3600
+              cargo test --locked --release --test program tripwires::no_generated -- --nocapture
           - name: differential test
             command: >-
               tests/setup && ALLUVIUM_DIFFERENTIAL_SEED=$SEED ALLUVIUM_DIFFERENTIAL_SECONDS=3600

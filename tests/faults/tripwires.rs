@@ -5,6 +5,7 @@ use alluvium_attacks::tripwires::{Report, Search};
 
 use crate::harness::binary;
 use crate::harness::postgres::Postgres;
+use crate::harness::seeds::Seeds;
 use crate::harness::tools::setting;
 
 async fn search(seeds: impl Iterator<Item = u64>, is_brief: bool) -> Report {
@@ -23,4 +24,12 @@ async fn every_statement_of_the_superuser_is_valid_and_safe_over_the_fixed_wires
     assert!(report.never_succeeded.is_empty(), "the output has the statements that test nothing");
     // Wires that never report would pass on any server.
     assert!(report.legitimate_actions >= 10, "only {} statements have run a wire", report.legitimate_actions);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_generated_wire_runs_as_another_role() {
+    let seeds = Seeds::from_environment("ALLUVIUM_TRIPWIRES", 1);
+    let report = search(seeds.iter(), seeds.is_gate).await;
+    // A server that refused the wires would pass.
+    assert!(!seeds.is_gate || report.wires >= 60, "the definitions have only {} wires", report.wires);
 }
