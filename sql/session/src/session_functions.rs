@@ -15,6 +15,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::Disclosure;
+use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::functions::system::index_advice::AdviceCall;
 use alluvium_types::functions::system::information::{
@@ -242,8 +243,8 @@ impl SessionFunctions for SessionContext {
         Some(self.server.catalogs.catalog(self.database, &mut changes).ok()?)
     }
 
-    fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
-        alluvium_executor::table::check_domain_by_oid(value, domain, context)
+    fn check_domain(&self, value: &Datum, domain: u32, elements: Elements, context: &EvalContext) -> Result<()> {
+        alluvium_executor::table::check_domain_by_oid(value, domain, elements, context)
     }
 
     fn checks_domains_of(&self, owner: u32) -> Result<bool> {

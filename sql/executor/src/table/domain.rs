@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Check, CustomType, Domain, Oid};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::stored::detached_context;
-use alluvium_types::data_type::custom;
+use alluvium_types::data_type::custom::{self, Elements};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 
@@ -29,19 +29,22 @@ fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<(RowPro
 /// Tests a value against the rules of its type, if that is a domain or an array of one: 23502, 23514.
 #[inline]
 pub fn check_domain(value: &Datum, data_type: DataType, eval: &EvalContext) -> Result<()> {
-    if data_type.has_domain() { check_domain_by_oid(value, data_type.declared_oid(), eval) } else { Ok(()) }
+    if !data_type.has_domain() {
+        return Ok(());
+    }
+    check_domain_by_oid(value, data_type.declared_oid(), Elements::Unchecked, eval)
 }
 
 /// The same for the type of an OID.
-pub fn check_domain_by_oid(value: &Datum, oid: Oid, eval: &EvalContext) -> Result<()> {
+pub fn check_domain_by_oid(value: &Datum, oid: Oid, elements: Elements, eval: &EvalContext) -> Result<()> {
     let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"));
     let element = custom::element_of_array(oid);
     let found =
         Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(element.unwrap_or(oid))).ok_or_else(dropped)?;
     match (element, value) {
-        (None, _) => check_value(found, found, value, eval),
+        (None, _) => check_value(found, found, value, elements, eval),
         (Some(_), Datum::Array(array)) => {
-            array.elements.iter().try_for_each(|item| check_value(found, found, item, eval))
+            array.elements.iter().try_for_each(|item| check_value(found, found, item, Elements::Unchecked, eval))
         }
         (Some(_), _) => Ok(()),
     }
@@ -49,7 +52,13 @@ pub fn check_domain_by_oid(value: &Datum, oid: Oid, eval: &EvalContext) -> Resul
 
 /// Tests a value of the type beneath a domain against the domain's rules, and first against those of the domains that it
 /// is over. Errors name the `outermost` one.
-fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: &EvalContext) -> Result<()> {
+fn check_value(
+    found: &CustomType,
+    outermost: &CustomType,
+    value: &Datum,
+    elements: Elements,
+    eval: &EvalContext,
+) -> Result<()> {
     let Some(domain) = found.domain() else { return Ok(()) };
     let name = || outermost.data_type().name(eval);
     if domain.not_null && value.is_null() {
@@ -60,7 +69,8 @@ fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: 
         alluvium_base::stack::check()?;
         let base = Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(domain.data_type.custom));
         match base.filter(|_| domain.data_type.is_domain()) {
-            Some(base) => check_value(base, outermost, value, eval)?,
+            Some(base) => check_value(base, outermost, value, elements, eval)?,
+            None if elements == Elements::Checked => {}
             None => check_domain(value, domain.data_type, eval)?,
         }
     }

@@ -64,8 +64,20 @@ impl EvalContext {
 
     /// Tests a value against the rules of its domain, or of its elements' domain, if it has one: 23502, 23514.
     pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
-        if data_type.has_domain() { self.session.check_domain(value, data_type.declared_oid(), self) } else { Ok(()) }
+        if !data_type.has_domain() {
+            return Ok(());
+        }
+        self.session.check_domain(value, data_type.declared_oid(), Elements::Unchecked, self)
     }
+}
+
+/// For a domain over an array of a domain: whether the elements of a value are known to obey their own domain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Elements {
+    /// They are checked before the array is.
+    Unchecked,
+    /// Only the rules for the whole array are checked.
+    Checked,
 }
 
 fn dropped(data_type: DataType) -> SqlError {

@@ -6,6 +6,7 @@ use alluvium_base::error::{SqlError, SqlState};
 
 use super::framework::define::{scalar, typed};
 use super::{FunctionRef, ScalarFunction};
+use crate::data_type::custom::Elements;
 use crate::{BaseType, DataType as T, Datum, Record};
 
 const ANY: T = T::new(BaseType::Any);
@@ -99,21 +100,33 @@ pub fn field_assignment() -> FunctionRef {
 /// A value as one of a domain or an array of one, whose OID is the second argument: 23502 or 23514 when the domain's rules forbid it.
 static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
     let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
-    context.session.check_domain(&args[0], oid, context)?;
+    context.session.check_domain(&args[0], oid, Elements::Unchecked, context)?;
+    Ok(args[0].clone())
+})
+.nullable()
+.stable();
+
+/// The same for a domain over an array of a domain, whose elements have been checked.
+static DOMAIN_ARRAY: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
+    let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
+    context.session.check_domain(&args[0], oid, Elements::Checked, context)?;
     Ok(args[0].clone())
 })
 .nullable()
 .stable();
 
 /// The internal function for a cast to a domain; not callable by name.
-pub fn domain_function() -> FunctionRef {
-    FunctionRef::builtin(&DOMAIN_VALUE)
+pub fn domain_function(elements: Elements) -> FunctionRef {
+    FunctionRef::builtin(match elements {
+        Elements::Unchecked => &DOMAIN_VALUE,
+        Elements::Checked => &DOMAIN_ARRAY,
+    })
 }
 
 impl FunctionRef {
     /// Whether it is the [`domain_function`].
     pub fn is_domain_cast(&self) -> bool {
-        self.is(&DOMAIN_VALUE)
+        self.is(&DOMAIN_VALUE) || self.is(&DOMAIN_ARRAY)
     }
 
     /// Whether it is a [`row_null_test`], whose name follows its operand.

@@ -56,6 +56,7 @@ pub use system::locator::{ROW_POSITION, ROW_WRITER, split_locator};
 pub use system::session::IDENTITY_NEXT;
 pub use system::session_function::SessionFunction;
 
+use crate::data_type::custom::Elements;
 use crate::datetime::DateStyle;
 use crate::text::encoding::Encoding;
 use crate::{BaseType, DataType, Datum, Row, TypeLookup};
@@ -146,7 +147,7 @@ pub trait SessionFunctions: Send + Sync {
         None
     }
     /// Tests a value against the constraints of a domain, or of the elements of an array type: 23502, 23514.
-    fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
+    fn check_domain(&self, _value: &Datum, _domain: u32, _elements: Elements, _context: &EvalContext) -> Result<()> {
         Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
     }
     /// Whether the CHECK constraints of a domain with this owner are evaluated. They are not while a superuser restores the definitions

@@ -3,8 +3,9 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::cast::CastContext as Context;
+use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::{EvalContext, domain_function};
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{BaseType, DataType, Datum, DomainScope};
 
 use crate::binder::Binder;
 use crate::binder::calls::resolve;
@@ -29,6 +30,13 @@ impl Binder<'_> {
         if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
             // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
             let context = context.max(Context::Assignment);
+            // The elements of a constant are checked when it is read, and only the rules for the whole array at each evaluation.
+            if matches!(scalar, Scalar::Literal { .. })
+                && let Some(array) = self.array_of_domain_under(to)
+            {
+                let elements = self.try_coerce(scalar, array, context)?;
+                return Ok(elements.map(|elements| domain_value(elements, to, Elements::Checked)));
+            }
             let text = match &scalar {
                 Scalar::Literal { value: Datum::Text(text), .. } if from.is_unknown() => Some(text.clone()),
                 _ => None,
@@ -39,9 +47,20 @@ impl Binder<'_> {
             {
                 return Ok(Some(relabel(converted, to)));
             }
-            return Ok(Some(domain_value(converted, to)));
+            return Ok(Some(domain_value(converted, to, Elements::Unchecked)));
         }
         self.convert(scalar, to, context)
+    }
+
+    /// The array of a domain that a domain is over, directly or through other domains.
+    pub(super) fn array_of_domain_under(&self, mut data_type: DataType) -> Option<DataType> {
+        if !data_type.array || !data_type.is_domain() {
+            return None;
+        }
+        while data_type.is_domain() {
+            data_type = self.context.catalog.custom_type(data_type.custom)?.domain()?.data_type;
+        }
+        (data_type.scope == DomainScope::Elements).then_some(data_type)
     }
 
     /// [`Binder::try_coerce`] without the rules of domains.
@@ -277,9 +296,9 @@ impl Binder<'_> {
 }
 
 /// A value of the type beneath a domain as one of the domain.
-fn domain_value(value: Scalar, to: DataType) -> Scalar {
+fn domain_value(value: Scalar, to: DataType, elements: Elements) -> Scalar {
     let oid = Scalar::Literal { value: Datum::Oid(to.declared_oid()), data_type: DataType::OID };
-    Scalar::Call { function: domain_function(), args: vec![value, oid], data_type: to }
+    Scalar::Call { function: domain_function(elements), args: vec![value, oid], data_type: to }
 }
 
 /// The value that a domain's rules are asked for.

@@ -330,7 +330,7 @@ impl Binder<'_> {
     /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
     fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         // A constant array of a domain is read as such, and its elements are checked only once.
-        let is_constant_array = to.scope == DomainScope::Elements
+        let is_constant_array = (to.scope == DomainScope::Elements || self.array_of_domain_under(to).is_some())
             && matches!(inner.as_literal(), Some(Literal::String(_) | Literal::Value(_)));
         if to.beneath() != to && !is_constant_array {
             let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
