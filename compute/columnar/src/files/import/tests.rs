@@ -449,7 +449,7 @@ fn a_file_whose_load_never_returns_is_given_up_after_two_attempts() {
     // After one such end, the file is still loaded.
     bed.run("SELECT alluvium_forget_file('t', 'store://in/b')");
     assert!(dies(&bed));
-    assert_eq!(bed.load_after(""), "1 2 3");
+    assert_eq!(bed.load_after("DROP TRIGGER f ON t"), "1 2 3");
 }
 
 #[test]
