@@ -212,8 +212,10 @@ impl CustomType {
 
 impl Catalog {
     /// The dependents on a relation or a type, or on a part of it, each once and in the order of their rows' OIDs.
+    ///
+    /// A definition does not count if it merely has the type inside a constant: the constant loses that attribute with its own type.
     pub fn dependents_on_object(&self, object: Oid) -> Vec<Dependent> {
-        self.dependents_where(object, |dependency| dependency.object() == Some(object))
+        self.dependents_where(object, |on| on.object() == Some(object) && !matches!(on, Dependency::Values(_)))
     }
 
     /// The dependents that have exactly this dependency.

@@ -12,7 +12,6 @@ use alluvium_syntax::ast::{Expr, ExprKind, FromItem, Ident, Literal, TypedValue}
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Array, BaseType, DataType, Datum, Record, text};
 
-use super::format::EncodedTree;
 use super::{Definition, Dependency, UniqueNames, annotations, constant};
 use crate::persistence::object::Object;
 use crate::{Catalog, CustomType, CustomTypeKind, Function, KeySource, Oid, SqlBody, Table, View};
@@ -45,7 +44,8 @@ impl TypeChange {
             if Self::dependencies(self.object).iter().any(|on| definition.dependencies.contains(on)) {
                 let mut tree = definition.tree.decode()?;
                 tree.root().walk_mut(self)?;
-                definition.tree = EncodedTree::new(&tree)?;
+                // An attribute of a new type makes the constants contain values of further types.
+                *definition = Definition::bound(&tree, std::mem::take(&mut definition.dependencies), &self.now)?;
             }
         }
         Ok(Some(row))

@@ -114,6 +114,9 @@ impl DdlTransaction<'_> {
             let needs_value = added.iter().filter_map(|at| after.type_at(*at)).any(|of| self.refuses_null(of));
             self.refuse_fixed_lists(object, needs_value)?;
         }
+        if retypes {
+            self.refuse_converted_keys(object)?;
+        }
         // Stored values would have to get the new column's value.
         let fills = self.catalog.table(object).is_some_and(|table| {
             let has_value =
@@ -160,7 +163,19 @@ impl DdlTransaction<'_> {
         };
         let followers = self.catalog.dependents_on(&Dependency::Values(object)).into_iter().filter(is_fixed);
         let mut fixed = self.catalog.dependents_on(&Dependency::Attributes(object)).into_iter().chain(followers);
-        let Some(first) = fixed.next() else { return Ok(()) };
+        self.refuse_change_of_attributes(object, fixed.next())
+    }
+
+    /// 0A000 if an index or a partition key has a constant of a type. Converting the constant could change the keys of existing rows.
+    fn refuse_converted_keys(&self, object: Oid) -> Result<()> {
+        let mut users = self.catalog.dependents_on(&Dependency::Values(object)).into_iter();
+        let key = users.find(|user| matches!(user, Dependent::Index(..) | Dependent::Typed(_)));
+        self.refuse_change_of_attributes(object, key)
+    }
+
+    /// 0A000 if there is a definition that cannot follow the change.
+    fn refuse_change_of_attributes(&self, object: Oid, user: Option<Dependent>) -> Result<()> {
+        let Some(first) = user else { return Ok(()) };
         let user = self.targets_of(vec![first]).first().map(|(user, _)| self.describe(*user));
         let (name, user) = (self.shown_row_type(object), user.unwrap_or_else(|| "a stored definition".to_owned()));
         Err(SqlError::unsupported(format!("changing the attributes of {name} while {user} lists them"))
