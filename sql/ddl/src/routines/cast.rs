@@ -62,7 +62,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     if source == target {
         return Err(invalid("source data type and target data type are the same"));
     }
-    work.lock_name(alluvium_catalog::PG_CATALOG_OID, &format!("{}::{}", source.declared_oid(), target.declared_oid()))?;
+    // One transaction at a time creates casts, so that their numbers have the order of their commits.
+    work.lock_name(alluvium_catalog::PG_CATALOG_OID, "::")?;
     // Conversions through text are implied, and have no entry.
     let is_string = |of: DataType| of.category() == Category::String;
     let is_builtin = source.custom == 0
@@ -81,7 +82,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
         Some(false) => CastContext::Assignment,
         Some(true) => CastContext::Implicit,
     };
-    let cast = Cast { oid: 0, source, target, method, context };
+    let cast = Cast { oid: 0, source, target, method, context, number: work.catalog.next_cast_number()? };
     // A cast has no schema. It is temporary if an object that it uses is, and those have the highest OIDs.
     let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max();
     let oid = work.allocate_oid_in(newest_used.unwrap_or(0))?;

@@ -208,8 +208,12 @@ impl DdlTransaction<'_> {
             }
         }
         self.retype_statistics_objects(&mut table, at)?;
-        if let Some(default) = &column.default {
-            self.check_default(default, &column.name, target).map_err(|_| {
+        if let Some(default) = &column.default
+            && self.check_default(default, &column.name, target).is_err()
+        {
+            // The default may need a user-defined cast that it has not used so far.
+            let redefined = self.define_default(&default.expression(None)?, &column.name, target);
+            table.columns[at].default = redefined.map_err(|_| {
                 let message = format!(
                     "default for column \"{}\" cannot be cast automatically to type {}",
                     column.name,
@@ -235,9 +239,11 @@ impl DdlTransaction<'_> {
         }
         let rechecks = self.rechecks_of(old, at)?;
         self.require_fitting(&table, &rechecks)?;
+        let user_cast = self.catalog.cast_between(column.data_type, target);
+        let has_user_cast = user_cast.is_some_and(|cast| cast.context <= CastContext::Assignment);
         let value = match using {
             Some(expr) => expr.clone(),
-            None if can_cast(column.data_type, target, CastContext::Assignment) => {
+            None if has_user_cast || can_cast(column.data_type, target, CastContext::Assignment) => {
                 ast::Expr::column(ast::Ident::new(&column.name))
             }
             None => {

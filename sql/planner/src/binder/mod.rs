@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::CastHorizon;
 use alluvium_catalog::{Access, Oid, Table};
 use alluvium_syntax::ast::{Dml, Pos};
 use alluvium_types::{DataType, RowType};
@@ -209,6 +210,8 @@ pub struct Binder<'c> {
     at_top_level: bool,
     /// Whether the current expression is part of a definition from the catalog, in which built-in functions come first.
     in_stored: bool,
+    /// The user-defined casts that the current part of a stored definition sees. A client's text sees all.
+    cast_horizon: Option<CastHorizon>,
     /// The user-defined operators that the current expression of a stored definition applies without naming them.
     implied_operators: Vec<Oid>,
     written_strings: WrittenStrings,
@@ -243,6 +246,7 @@ impl<'c> Binder<'c> {
             has_source: !context.source.is_empty(),
             at_top_level: false,
             in_stored: false,
+            cast_horizon: None,
             implied_operators: Vec::new(),
             written_strings: WrittenStrings::default(),
             recorder: None,
@@ -267,13 +271,14 @@ impl<'c> Binder<'c> {
     }
 
     fn dml(&mut self, statement: &Dml, parent: Option<&names::Scope<'_>>) -> Result<Query> {
-        match statement {
-            Dml::Query(query) => self.query(query, parent, true),
-            Dml::Insert(insert) => self.with_ctes(&insert.with, parent, |binder| binder.insert(insert, parent)),
-            Dml::Update(update) => self.with_ctes(&update.with, parent, |binder| binder.update(update, parent)),
-            Dml::Delete(delete) => self.with_ctes(&delete.with, parent, |binder| binder.delete(delete, parent)),
-            Dml::Merge(merge) => self.with_ctes(&merge.with, parent, |binder| binder.merge(merge, parent)),
-        }
+        let root = statement.target_and_sources().map_or(Pos::NONE, |(target, _)| target.relation.name.pos);
+        self.with_casts_of(root, |binder| match statement {
+            Dml::Query(query) => binder.query(query, parent, true),
+            Dml::Insert(insert) => binder.with_ctes(&insert.with, parent, |binder| binder.insert(insert, parent)),
+            Dml::Update(update) => binder.with_ctes(&update.with, parent, |binder| binder.update(update, parent)),
+            Dml::Delete(delete) => binder.with_ctes(&delete.with, parent, |binder| binder.delete(delete, parent)),
+            Dml::Merge(merge) => binder.with_ctes(&merge.with, parent, |binder| binder.merge(merge, parent)),
+        })
     }
 
     fn finish(mut self, mut query: Query, kind: StatementKind) -> Result<Bound> {

@@ -220,13 +220,7 @@ impl<'c> Binder<'c> {
         let (mut slots, mut declared, mut args) = (chosen.slots.clone(), chosen.declared_types(), args);
         for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !chosen.slots.contains(at)) {
             let Some(default) = &parameter.default else { continue };
-            let value = self.parameter_default(default)?;
-            let is_polymorphic = parameter.data_type.base.is_polymorphic();
-            args.push(if is_polymorphic {
-                value
-            } else {
-                self.coerce(value, parameter.data_type, Context::Assignment)?
-            });
+            args.push(self.parameter_default(default, parameter.data_type)?);
             slots.push(at);
             declared.push(parameter.data_type);
         }
@@ -253,11 +247,15 @@ impl<'c> Binder<'c> {
         Ok((routine, inputs))
     }
 
-    fn parameter_default(&mut self, default: &Definition) -> Result<Scalar> {
+    fn parameter_default(&mut self, default: &Definition, data_type: DataType) -> Result<Scalar> {
         let expr = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        self.in_definition(|binder| binder.expr(&expr, &scope))
+        let value = self.in_definition(|binder| binder.expr(&expr, &scope))?;
+        if data_type.base.is_polymorphic() {
+            return Ok(value);
+        }
+        self.with_casts_of(expr.pos, |binder| binder.coerce(value, data_type, Context::Assignment))
     }
 
     /// 42809 unless the chosen routine is of a kind that the call can have.

@@ -160,7 +160,9 @@ impl Binder<'_> {
         self.inlining.functions.push(function.oid);
         // The names in a body that is a string are resolved now, also where a stored definition calls it.
         let was_stored = function.body.is_none().then(|| self.accesses.replace_stored(false));
+        let casts_outside = self.cast_horizon.take();
         let bound = bind(self, &scope);
+        self.cast_horizon = casts_outside;
         if let Some(was_stored) = was_stored {
             self.accesses.replace_stored(was_stored);
         }

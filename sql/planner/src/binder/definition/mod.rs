@@ -15,7 +15,7 @@ mod row_values;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::{Definition, Tree, condition_query};
+use alluvium_catalog::stored::{CastHorizon, Definition, Tree, condition_query};
 use alluvium_catalog::{Function, Oid, Table};
 use alluvium_syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
 use alluvium_syntax::{VisitorMut, Walk};
@@ -93,12 +93,14 @@ impl Definer {
         bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
         written.walk_mut(&mut prepare::RepeatConstants)?;
-        // Each further round has fewer joins with an alias, or fewer implied operators.
+        let mut sees_all_casts = false;
+        // Each further round has fewer joins with an alias, fewer implied operators, or more casts.
         loop {
             let (mut tree, mut numbering) = (written.clone(), Numbering::default());
             tree.walk_mut(&mut numbering)?;
             let mut binder = Binder::new(context).without_policies();
-            (binder.has_source, binder.in_stored) = (false, numbering.is_stored);
+            (binder.has_source, binder.in_stored) = (false, numbering.cast_horizon.is_some());
+            binder.cast_horizon = numbering.cast_horizon.filter(|_| !sees_all_casts);
             binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
             let bound = bind(&mut binder, &tree);
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
@@ -112,7 +114,14 @@ impl Definer {
                 if joins.found {
                     continue;
                 }
-                return Err(if numbering.is_stored { error } else { located(error, &written, context, bind) });
+                if numbering.cast_horizon.is_none() {
+                    return Err(located(error, &written, context, bind));
+                }
+                // A loaded tree may need further casts, because a column that it reads has a new type.
+                if std::mem::replace(&mut sees_all_casts, true) {
+                    return Err(error);
+                }
+                continue;
             }
             if binder.parameters.len() > context.parameter_hints.len() {
                 let message = format!("there is no parameter ${}", binder.parameters.len());
@@ -170,8 +179,8 @@ fn entry_number(mut item: &FromItem) -> Option<usize> {
 #[derive(Default)]
 struct Numbering {
     last: u32,
-    /// Whether the tree was loaded from the catalog, as for CREATE TABLE LIKE.
-    is_stored: bool,
+    /// Present if the tree was loaded from the catalog, as for CREATE TABLE LIKE.
+    cast_horizon: Option<CastHorizon>,
 }
 
 impl Numbering {
@@ -206,7 +215,7 @@ impl VisitorMut for Numbering {
     }
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.is_stored |= expr.pos.is_stored();
+        self.cast_horizon = self.cast_horizon.or(CastHorizon::of_node(expr.pos));
         expr.pos = self.next();
         if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
             for step in steps {

@@ -41,6 +41,9 @@ impl Binder<'_> {
                 Scalar::Literal { value: Datum::Text(text), .. } if from.is_unknown() => Some(text.clone()),
                 _ => None,
             };
+            // The input of an array refuses an element that is too long for its domain, where a cast would cut it.
+            let is_array_input = text.is_some() && to.scope == DomainScope::Elements;
+            let context = if is_array_input { Context::Assignment } else { context };
             let Some(converted) = self.convert(scalar, to.beneath(), context)? else { return Ok(None) };
             if let (Some(text), Scalar::Literal { value, .. }) = (text, &converted)
                 && self.record_checked_elements(&text, value, to)?

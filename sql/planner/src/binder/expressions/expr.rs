@@ -22,7 +22,7 @@ impl Binder<'_> {
     /// Binds an expression.
     pub(crate) fn expr(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         if expr.pos.is_stored() || self.recorder.is_some() {
-            return self.expr_of_definition(expr, scope);
+            return self.with_casts_of(expr.pos, |binder| binder.expr_of_definition(expr, scope));
         }
         self.nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)))
     }
@@ -55,7 +55,8 @@ impl Binder<'_> {
     /// Binds a condition.
     pub(crate) fn condition(&mut self, expr: &Expr, scope: &Scope<'_>, clause: &str) -> Result<Scalar> {
         let scalar = self.expr(expr, scope)?;
-        self.boolean(scalar, clause).map_err(|error| self.place(error, expr.start()))
+        let condition = self.with_casts_of(expr.pos, |binder| binder.boolean(scalar, clause));
+        condition.map_err(|error| self.place(error, expr.start()))
     }
 
     /// Binds a condition into its conjuncts.
@@ -330,8 +331,13 @@ impl Binder<'_> {
     /// CAST: explicit conversions. That of `ARRAY[…]` reaches its elements.
     fn explicit_cast(&mut self, inner: &Expr, to: DataType, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
         // A constant array of a domain is read as such, and its elements are checked only once.
-        let is_constant_array = (to.scope == DomainScope::Elements || self.array_of_domain_under(to).is_some())
-            && matches!(inner.as_literal(), Some(Literal::String(_) | Literal::Value(_)));
+        let is_constant = match &inner.kind {
+            // A stored constant has a cast to the type that it was read as.
+            ExprKind::Cast { operand, .. } => matches!(operand.as_literal(), Some(Literal::Value(_))),
+            _ => matches!(inner.as_literal(), Some(Literal::String(_) | Literal::Value(_))),
+        };
+        let is_constant_array =
+            is_constant && (to.scope == DomainScope::Elements || self.array_of_domain_under(to).is_some());
         if to.beneath() != to && !is_constant_array {
             let value = self.explicit_cast(inner, to.beneath(), pos, scope)?;
             return self.coerce(value, to, Context::Explicit);

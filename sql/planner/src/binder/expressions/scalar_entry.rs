@@ -141,7 +141,8 @@ impl<'c> Binder<'c> {
             None => self.settle(scalar)?,
             Some(target) => {
                 let from = scalar.data_type();
-                let coerced = self.try_coerce(scalar, target, Context::Assignment);
+                let coerced =
+                    self.with_casts_of(expr.pos, |binder| binder.try_coerce(scalar, target, Context::Assignment));
                 coerced.map_err(|error| self.place(error, expr.start()))?.ok_or_else(|| {
                     SqlError::new(
                         SqlState::DATATYPE_MISMATCH,

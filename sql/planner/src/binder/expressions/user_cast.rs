@@ -1,7 +1,9 @@
 //! User-defined casts. They take precedence over the conversions that are implied, such as those through text.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::{Cast, CastMethod, Catalog};
+use alluvium_catalog::stored::CastHorizon;
+use alluvium_catalog::{Cast, CastMethod};
+use alluvium_syntax::ast::Pos;
 use alluvium_types::cast::{CastContext as Context, can_cast};
 use alluvium_types::functions::{Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
@@ -12,19 +14,32 @@ use crate::binder::calls::routine_call::{reference, scalar_function};
 use crate::logical::scalar::Scalar;
 
 impl<'c> Binder<'c> {
-    /// The catalog that has the casts, unless it has none.
-    fn cast_catalog(&self) -> Option<&'c Catalog> {
-        Some(self.stored_catalog()).filter(|catalog| catalog.has_casts())
+    /// Binds a node, or converts its value. If the node was loaded from the catalog, only the casts of its definition exist meanwhile.
+    #[inline]
+    pub(crate) fn with_casts_of<T>(&mut self, node: Pos, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let outside = self.cast_horizon;
+        self.cast_horizon = CastHorizon::of_node(node).or(outside);
+        let bound = bind(self);
+        self.cast_horizon = outside;
+        bound
+    }
+
+    /// Whether the node that is being bound may apply a cast.
+    fn sees_cast(&self, cast: &Cast) -> bool {
+        self.cast_horizon.is_none_or(|horizon| horizon.includes(cast))
     }
 
     /// The user-defined cast between two types that is allowed in a context.
     pub(crate) fn user_cast(&self, from: DataType, to: DataType, context: Context) -> Option<&'c Cast> {
-        self.cast_catalog()?.cast_between(from, to).map(|cast| &**cast).filter(|cast| cast.context <= context)
+        let catalog = Some(self.stored_catalog()).filter(|catalog| catalog.has_casts())?;
+        let cast: &Cast = catalog.cast_between(from, to)?;
+        (cast.context <= context && self.sees_cast(cast)).then_some(cast)
     }
 
     /// The pairs of types between which user-defined casts are implicit.
     pub(crate) fn implicit_casts(&self) -> Vec<(DataType, DataType)> {
-        let casts = self.cast_catalog().into_iter().flat_map(|catalog| catalog.casts());
+        let catalog = Some(self.stored_catalog()).filter(|catalog| catalog.has_casts());
+        let casts = catalog.into_iter().flat_map(|catalog| catalog.casts()).filter(|cast| self.sees_cast(cast));
         casts.filter(|cast| cast.context == Context::Implicit).map(|cast| (cast.source, cast.target)).collect()
     }
 

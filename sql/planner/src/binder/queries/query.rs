@@ -25,13 +25,15 @@ fn sort_keys(rel: &Rel) -> &[Order] {
 impl Binder<'_> {
     /// Binds a query. `settle`: output that is still of unknown type becomes text.
     pub(crate) fn query(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
-        self.with_ctes(&query.with, parent, |binder| {
-            let bound = match &query.body {
-                QueryBody::Select(select) => return binder.select(select, query, parent, settle),
-                QueryBody::Values(rows) => binder.values(rows, parent, settle)?,
-                QueryBody::SetOperation { .. } => binder.set_operation(query, parent, settle)?,
-            };
-            binder.finish_query(bound, query, parent)
+        self.with_casts_of(query.pos, |binder| {
+            binder.with_ctes(&query.with, parent, |binder| {
+                let bound = match &query.body {
+                    QueryBody::Select(select) => return binder.select(select, query, parent, settle),
+                    QueryBody::Values(rows) => binder.values(rows, parent, settle)?,
+                    QueryBody::SetOperation { .. } => binder.set_operation(query, parent, settle)?,
+                };
+                binder.finish_query(bound, query, parent)
+            })
         })
     }
 

@@ -340,8 +340,8 @@ impl Binder<'_> {
         let parsed = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let bound = self.in_definition(|binder| binder.expr(&parsed, &scope));
-        self.assign(bound?, table, position)
+        let bound = self.in_definition(|binder| binder.expr(&parsed, &scope))?;
+        self.with_casts_of(parsed.pos, |binder| binder.assign(bound, table, position))
     }
 
     fn default_of_domain(&self, data_type: DataType) -> Option<alluvium_catalog::stored::Definition> {
