@@ -21,6 +21,9 @@ use crate::{Cast, Catalog};
 pub struct CastHorizon(u32);
 
 impl CastHorizon {
+    /// The horizon that includes every cast.
+    pub(super) const ALL: Self = Self(Pos::MAX_STORED_TAG);
+
     /// The horizon of a definition with these dependencies.
     pub(super) fn of_dependencies(dependencies: &[Dependency], catalog: &Catalog) -> Self {
         let casts = dependencies.iter().filter_map(|dependency| match dependency {

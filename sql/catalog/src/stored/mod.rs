@@ -215,6 +215,11 @@ impl Definition {
         self.named_expression(table, false)
     }
 
+    /// The same, for binding it anew with every cast that exists now. Only the owner of its table may ask for that, by changing a column's type.
+    pub fn expression_with_new_casts(&self, table: Option<&Table>) -> Result<Expr> {
+        Self { casts: CastHorizon::ALL, ..self.clone() }.expression(table)
+    }
+
     fn named_expression(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
         let mut expr = self.stored_expression()?;
         if !self.is_bound() {

@@ -242,11 +242,13 @@ impl DdlTransaction<'_> {
     pub fn retyped_index(&mut self, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();
         for expression in &mut index.expressions {
+            expression.definition = self.retyped_definition(&expression.definition, table)?;
             expression.data_type = self.indexed_type(&expression.definition, table)?;
-            // The implicit casts that it shows depend on the types of the columns.
-            expression.definition = self.define_over(&expression.definition.expression(Some(table))?, table, None)?;
         }
-        if let Some(predicate) = &index.predicate {
+        if let Some(predicate) = &mut index.predicate {
+            if self.catalog.has_casts() {
+                *predicate = self.retyped_definition(predicate, table)?;
+            }
             require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
         }
         for (at, column) in index.columns.iter().enumerate() {

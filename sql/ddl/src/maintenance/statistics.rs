@@ -262,7 +262,7 @@ impl DdlTransaction<'_> {
         let mut objects = table.statistics_objects.clone();
         for definition in objects.iter_mut().flat_map(|object| &mut object.expressions).filter(|own| own.reads(column))
         {
-            *definition = self.define_over(&definition.expression(Some(table))?, table, None)?;
+            *definition = self.retyped_definition(definition, table)?;
         }
         table.statistics_objects = objects;
         Ok(())

@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Cast, CastMethod, Oid, RoutineKind};
 use alluvium_syntax::ast::{self, CreateCast, ObjectAddress, ObjectKind, RoutineSignature, TypeName};
 use alluvium_types::cast::{CastContext, cast_context};
@@ -62,8 +63,17 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     if source == target {
         return Err(invalid("source data type and target data type are the same"));
     }
-    // One transaction at a time creates casts, so that their numbers have the order of their commits.
-    work.lock_name(alluvium_catalog::PG_CATALOG_OID, "::")?;
+    let context = match statement.implicit {
+        None => CastContext::Explicit,
+        Some(false) => CastContext::Assignment,
+        Some(true) => CastContext::Implicit,
+    };
+    let cast = Cast { oid: 0, source, target, method, context, number: 0 };
+    // A cast has no schema. It is temporary if an object that it uses is, and those have the highest OIDs.
+    let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max().unwrap_or(0);
+    // One transaction at a time creates permanent casts, so that their numbers have the order of their commits.
+    let space = if is_temporary_oid(newest_used) { newest_used } else { alluvium_catalog::PG_CATALOG_OID };
+    work.lock_name(space, "::")?;
     // Conversions through text are implied, and have no entry.
     let is_string = |of: DataType| of.category() == Category::String;
     let is_builtin = source.custom == 0
@@ -77,16 +87,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
             format!("{} already exists", shown(work, source, target)),
         ));
     }
-    let context = match statement.implicit {
-        None => CastContext::Explicit,
-        Some(false) => CastContext::Assignment,
-        Some(true) => CastContext::Implicit,
-    };
-    let cast = Cast { oid: 0, source, target, method, context, number: work.catalog.next_cast_number()? };
-    // A cast has no schema. It is temporary if an object that it uses is, and those have the highest OIDs.
-    let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max();
-    let oid = work.allocate_oid_in(newest_used.unwrap_or(0))?;
-    work.put(Object::Cast(Cast { oid, ..cast }))
+    let oid = work.allocate_oid_in(newest_used)?;
+    let number = work.catalog.next_cast_number()?;
+    work.put(Object::Cast(Cast { oid, number, ..cast }))
 }
 
 /// The checks of a cast WITHOUT FUNCTION. Its result in PostgreSQL depends on the stored forms there, so it is 0A000 unless both are text.

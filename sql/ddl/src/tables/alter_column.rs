@@ -208,12 +208,9 @@ impl DdlTransaction<'_> {
             }
         }
         self.retype_statistics_objects(&mut table, at)?;
-        if let Some(default) = &column.default
-            && self.check_default(default, &column.name, target).is_err()
-        {
-            // The default may need a user-defined cast that it has not used so far.
-            let redefined = self.define_default(&default.expression(None)?, &column.name, target);
-            table.columns[at].default = redefined.map_err(|_| {
+        self.apply_casts_to_column(&mut table, at)?;
+        if let Some(default) = &table.columns[at].default {
+            self.check_default(default, &column.name, target).map_err(|_| {
                 let message = format!(
                     "default for column \"{}\" cannot be cast automatically to type {}",
                     column.name,

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Oid, Table};
+use alluvium_types::cast::CastContext;
 
 use super::alter_table::table_of;
 use crate::transaction::DdlTransaction;
@@ -29,6 +31,59 @@ impl Rechecks {
 }
 
 impl DdlTransaction<'_> {
+    /// Binds an expression again that reads a column with a new type. Its conversions are derived anew, as in PostgreSQL.
+    pub(crate) fn retyped_definition(&mut self, definition: &Definition, table: &Table) -> Result<Definition> {
+        self.define_over(&definition.expression_with_new_casts(Some(table))?, table, None)
+    }
+
+    /// Lets the checks on a column with a new type, and its default or generation expression, apply the user-defined casts that they now need.
+    pub(super) fn apply_casts_to_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
+        if !self.catalog.has_casts() {
+            return Ok(());
+        }
+        for position in 0..table.checks.len() {
+            if !table.checks[position].expression.reads(at) {
+                continue;
+            }
+            match self.retyped_definition(&table.checks[position].expression, table) {
+                Ok(retyped) => table.checks[position].expression = retyped,
+                // The statement may still change another column that it reads. Otherwise `require_fitting` reports this error.
+                Err(error) if error.code().starts_with("42") => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(default) = &table.columns[at].default {
+            table.columns[at].default = Some(self.converted_for_column(default, table, at)?);
+        }
+        if let Some(generated) = &table.columns[at].generated {
+            table.columns[at].generated = Some(self.converted_for_column(generated, table, at)?);
+        }
+        Ok(())
+    }
+
+    /// A default or a generation expression with the user-defined cast to its column's new type, if there is one.
+    ///
+    /// The expression itself must keep its meaning, so it is 0A000 if it would apply any other new cast.
+    fn converted_for_column(&mut self, old: &Definition, table: &Table, at: usize) -> Result<Definition> {
+        let column = &table.columns[at];
+        let from = self.bind(&old.expression(Some(table))?, Some(table), None)?.data_type();
+        let to = column.data_type.beneath();
+        let elements = from.element().zip(to.element());
+        let cast = self.catalog.cast_between(from, to);
+        let cast = cast.or_else(|| elements.and_then(|(from, to)| self.catalog.cast_between(from, to)));
+        let Some(needed) = cast.filter(|cast| cast.context <= CastContext::Assignment).map(|cast| cast.oid) else {
+            return Ok(old.clone());
+        };
+        let converted = self.define_over(&old.expression_with_new_casts(Some(table))?, table, Some(to))?;
+        let is_other_cast = |on: &Dependency| matches!(on, Dependency::Cast(oid) if *oid != needed);
+        if converted.dependencies().iter().any(|on| is_other_cast(on) && !old.dependencies().contains(on)) {
+            let what =
+                format!("converting the expression of column \"{}\", which a later cast would change,", column.name);
+            return Err(SqlError::unsupported(what).with_hint("Drop the expression, and set it again afterwards."));
+        }
+        Ok(converted)
+    }
+
     /// The constraints on a column that gets new values, with the tables of its foreign keys locked.
     pub(super) fn rechecks_of(&self, table: &Table, column: usize) -> Result<Rechecks> {
         let checks = table.checks.iter().filter(|check| !check.not_valid && check.expression.reads(column));

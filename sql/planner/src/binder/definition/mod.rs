@@ -93,14 +93,13 @@ impl Definer {
         bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
         written.walk_mut(&mut prepare::RepeatConstants)?;
-        let mut sees_all_casts = false;
-        // Each further round has fewer joins with an alias, fewer implied operators, or more casts.
+        // Each further round has fewer joins with an alias, or fewer implied operators.
         loop {
             let (mut tree, mut numbering) = (written.clone(), Numbering::default());
             tree.walk_mut(&mut numbering)?;
             let mut binder = Binder::new(context).without_policies();
             (binder.has_source, binder.in_stored) = (false, numbering.cast_horizon.is_some());
-            binder.cast_horizon = numbering.cast_horizon.filter(|_| !sees_all_casts);
+            binder.cast_horizon = numbering.cast_horizon;
             binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
             let bound = bind(&mut binder, &tree);
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
@@ -114,14 +113,8 @@ impl Definer {
                 if joins.found {
                     continue;
                 }
-                if numbering.cast_horizon.is_none() {
-                    return Err(located(error, &written, context, bind));
-                }
-                // A loaded tree may need further casts, because a column that it reads has a new type.
-                if std::mem::replace(&mut sees_all_casts, true) {
-                    return Err(error);
-                }
-                continue;
+                let is_stored = numbering.cast_horizon.is_some();
+                return Err(if is_stored { error } else { located(error, &written, context, bind) });
             }
             if binder.parameters.len() > context.parameter_hints.len() {
                 let message = format!("there is no parameter ${}", binder.parameters.len());

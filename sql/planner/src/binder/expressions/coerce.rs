@@ -247,7 +247,7 @@ impl Binder<'_> {
     /// A condition: must be boolean. `clause` names it in the error.
     pub(crate) fn boolean(&mut self, scalar: Scalar, clause: &str) -> Result<Scalar> {
         let from = scalar.data_type();
-        match self.try_coerce(scalar, DataType::BOOL, Context::Implicit)? {
+        match self.try_coerce(scalar, DataType::BOOL, Context::Assignment)? {
             Some(scalar) => Ok(scalar),
             None => Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,
