@@ -46,7 +46,7 @@ async fn values_and_variables_count_against_the_memory_limit() {
         ("SELECT 1 / (length(format('%2000000s', 'x')) = 2000000)::int", "00000"),
         ("SELECT 1 / (md5(sqrt(2 + 1e-3000)::text) = '38db443347cfe007f366606742fca719')::int", "00000"),
         (
-            &format!("SELECT {} FROM (SELECT repeat('x', 20000000 + n) s FROM few OFFSET 0) t", ["s"; 400].join(",")),
+            &format!("SELECT {} FROM (SELECT repeat('x', 20000000 + n) s FROM few OFFSET 0) t", ["s"; 100].join(",")),
             "53200",
         ),
         (hoard, "00000"),
