@@ -61,7 +61,7 @@ impl Binder<'_> {
             return None;
         }
         while data_type.is_domain() {
-            data_type = self.context.catalog.custom_type(data_type.custom)?.domain()?.data_type;
+            data_type = self.stored_catalog().custom_type(data_type.custom)?.domain()?.data_type;
         }
         (data_type.scope == DomainScope::Elements).then_some(data_type)
     }
