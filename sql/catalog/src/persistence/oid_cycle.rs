@@ -4,7 +4,7 @@
 //! committed as a catalog row. An OID that becomes free waits for the next cycle, so **an OID means at most one object in a cycle**.
 //!
 //! Two catalogs of different cycles must therefore not be compared by OID. A reader of the past would otherwise get the rights that it
-//! has on a new table for the dropped table with that OID. [`Catalog::require_cycle_of`] refuses that.
+//! has on a new table for the dropped table with that OID. `Catalog::require_cycle_of` refuses that.
 
 use std::cmp::Reverse;
 use std::ops::Range;
