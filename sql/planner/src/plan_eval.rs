@@ -1,7 +1,7 @@
 //! [`PlanEval`]: the context in which the binder and the planner evaluate expressions. It cannot run code that a role has written.
 //!
 //! Planning binds the definitions of other roles: their views, defaults, policies and statistics. If it ran their code, it would do so
-//! with the rights of whoever plans. The one exception is a string that the planned statement itself contains. As in PostgreSQL, reading
+//! with the rights of the current role. The one exception is a string that the planned statement itself contains. As in PostgreSQL, reading
 //! it as a row, a range or an array checks the domains of its parts.
 
 use std::sync::Arc;

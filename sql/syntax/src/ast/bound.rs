@@ -5,7 +5,7 @@
 
 use super::{Ident, TypeName};
 
-/// What a name means, independently of the search path and of later renames.
+/// The object that a name was resolved to. The search path and later renames do not change it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
     /// A relation, type, function, operator or collation, by its OID.

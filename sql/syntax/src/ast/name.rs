@@ -90,7 +90,7 @@ pub struct Ident {
     pub name: String,
     /// Its position.
     pub pos: Pos,
-    /// What it means, in a stored definition.
+    /// The identity that the name was resolved to. Only a stored definition has one.
     pub identity: Option<Box<Identity>>,
 }
 
@@ -120,7 +120,7 @@ pub struct QualifiedName {
     pub name: String,
     /// Position of the first part.
     pub pos: Pos,
-    /// What it means, in a stored definition.
+    /// The identity that the name was resolved to. Only a stored definition has one.
     pub identity: Option<Box<Identity>>,
 }
 
