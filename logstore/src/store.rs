@@ -548,6 +548,7 @@ impl Drop for LogStore {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the store joins its threads when it stops")]
 fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name(name.to_owned()).spawn(run)
 }

@@ -45,7 +45,8 @@ struct Sampled {
 pub fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
-        if let Err(error) = std::thread::Builder::new().name("sampler".to_owned()).spawn(run) {
+        let builder = std::thread::Builder::new().name("sampler".to_owned());
+        if let Err(error) = alluvium_base::thread::Thread::spawn(builder, run) {
             tracing::warn!(%error, "cannot start the session sampler: query insights and session metrics are disabled");
         }
     });

@@ -71,7 +71,8 @@ fn run_command(command: &str, timeout: Duration) -> Result<String, String> {
         // Fails after the timeout.
         let _ = sender.send(child.wait().and_then(|status| Ok((status, text?))));
     };
-    std::thread::Builder::new().name("key-command".to_owned()).spawn(wait).map_err(failed)?;
+    let builder = std::thread::Builder::new().name("key-command".to_owned());
+    alluvium_base::thread::Thread::spawn(builder, wait).map_err(failed)?;
     let Ok(outcome) = outcome.recv_timeout(timeout) else {
         // SAFETY: the call takes only numbers, and the child has not been waited for, so its ID is still its own.
         unsafe { libc::kill(process.cast_signed(), libc::SIGKILL) };

@@ -106,7 +106,7 @@ pub fn flush() {
 /// for an unknown format; [`fatal`] works even then. Without the variable, only a server logs more than warnings.
 pub fn install(is_server: bool) -> Result<(), String> {
     let writer = std::thread::Builder::new().name("server-log".to_owned());
-    writer.spawn(write_queued).expect("a new process can start a thread");
+    alluvium_base::thread::Thread::spawn(writer, write_queued).expect("a new process can start a thread");
     std::panic::set_hook(Box::new(report_panic));
     let default = if is_server { "info,raft=warn,slog=warn" } else { "warn" };
     let filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new(default));

@@ -72,7 +72,7 @@ pub(crate) fn wait<T>(wake: &Condvar, guard: &mut MutexGuard<'_, T>, poll: Durat
 }
 
 /// A thread of the engine's own.
-pub(crate) struct Thread(Option<std::thread::JoinHandle<()>>);
+pub(crate) struct Thread(Option<alluvium_base::thread::Thread>);
 
 impl Thread {
     pub(crate) fn spawn(name: &'static str, body: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
@@ -82,8 +82,11 @@ impl Thread {
                 scheduler.spawn(name, Box::new(body));
                 Ok(Thread(None))
             }
-            // UNSUPERVISED: these are the engine's own threads, which run no statement.
-            None => Ok(Thread(Some(std::thread::Builder::new().name(name.into()).spawn(body)?))),
+            None => {
+                let builder = std::thread::Builder::new().name(name.into());
+                // UNSUPERVISED: these are the engine's own threads, which run no statement.
+                Ok(Thread(Some(alluvium_base::thread::Thread::spawn(builder, body)?)))
+            }
         }
     }
 

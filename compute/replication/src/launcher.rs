@@ -3,12 +3,12 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
+use alluvium_base::thread::Thread;
 use alluvium_catalog::Oid;
 use alluvium_session::{Scheduler, Server};
 use tokio::runtime::Handle;
@@ -44,9 +44,10 @@ impl Launcher {
             running: BTreeMap::new(),
         };
         let shared = (interrupt.clone(), has_workers.clone());
+        let run = move || workers.run(&shared.0, &shared.1);
         // UNSUPERVISED: the thread belongs to the primary, and supervises each transaction that it runs.
-        let thread = sql_thread("launcher").spawn(move || workers.run(&shared.0, &shared.1)).map_err(no_thread)?;
-        Ok(Some(Self { interrupt, has_workers, scheduler, thread: thread.thread().clone() }))
+        let thread = Thread::spawn(sql_thread("launcher"), run).map_err(no_thread)?;
+        Ok(Some(Self { interrupt, has_workers, scheduler, thread }))
     }
 
     /// Whether a subscription is running or retrying, or a job is scheduled. The compute must not be suspended then.
@@ -59,7 +60,7 @@ impl Drop for Launcher {
     fn drop(&mut self) {
         self.interrupt.raise(InterruptReason::Shutdown);
         self.scheduler.stop();
-        self.thread.unpark();
+        self.thread.thread().unpark();
     }
 }
 
@@ -67,7 +68,7 @@ struct Workers {
     server: Arc<Server>,
     runtime: Handle,
     scheduler: Arc<Scheduler>,
-    running: BTreeMap<Oid, (Arc<Worker>, JoinHandle<()>)>,
+    running: BTreeMap<Oid, (Arc<Worker>, Thread)>,
 }
 
 impl Workers {
@@ -98,7 +99,7 @@ impl Workers {
         for run in self.scheduler.tick() {
             let runtime = self.runtime.clone();
             // UNSUPERVISED: the thread runs sessions of its own, and supervises them.
-            let started = sql_thread("job").spawn(move || {
+            let started = Thread::spawn(sql_thread("job"), move || {
                 let _runtime = runtime.enter();
                 run.run();
             });
@@ -121,7 +122,8 @@ impl Workers {
             let worker = Arc::new(Worker::new(self.server.clone(), subscription, self.runtime.clone()));
             let own = worker.clone();
             // UNSUPERVISED: the thread runs sessions of its own, and supervises them.
-            entry.insert((worker, sql_thread("subscription").spawn(move || own.run()).map_err(no_thread)?));
+            let thread = Thread::spawn(sql_thread("subscription"), move || own.run()).map_err(no_thread)?;
+            entry.insert((worker, thread));
         }
         Ok(!self.running.values().any(|(worker, _)| worker.is_stopped()))
     }

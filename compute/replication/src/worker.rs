@@ -154,9 +154,11 @@ impl Worker {
         std::thread::scope(|scope| {
             // UNSUPERVISED: each thread runs a session of its own, and supervises it.
             let threads: Vec<_> = (0..jobs).map(|_| sql_thread("table-copy").spawn_scoped(scope, job)).collect();
+            // All threads are joined before an error is returned, because the scope would detach the others.
+            let outcomes: Vec<_> = threads.into_iter().map(|thread| thread.map(|thread| thread.join())).collect();
             let mut is_complete = true;
-            for thread in threads {
-                is_complete &= matches!(thread.map_err(no_thread)?.join(), Ok(true));
+            for outcome in outcomes {
+                is_complete &= matches!(outcome.map_err(no_thread)?, Ok(true));
             }
             Ok(is_complete)
         })

@@ -35,8 +35,9 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
             std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));
         }
     };
+    let builder = std::thread::Builder::new().name("watchdog".to_owned());
     // UNSUPERVISED: the thread watches all sessions.
-    std::thread::Builder::new().name("watchdog".to_owned()).spawn(watch).map(drop)
+    alluvium_base::thread::Thread::spawn(builder, watch).map(drop)
 }
 
 /// Returns the number of sessions.

@@ -123,9 +123,11 @@ pub(crate) fn build_indexes(
     let sessions = (0..indexes.len().min(jobs.into())).map(|_| target.sibling()).collect::<Result<Vec<_>>>()?;
     std::thread::scope(|scope| {
         let threads: Vec<_> = sessions.into_iter().map(|session| scope.spawn(move || job(session))).collect();
+        // All threads are joined before an error is returned, because the scope would detach the others.
+        let outcomes: Vec<_> = threads.into_iter().map(|thread| thread.join().expect("a job does not panic")).collect();
         let mut built = BTreeSet::new();
-        for thread in threads {
-            built.extend(thread.join().expect("a job does not panic")?);
+        for outcome in outcomes {
+            built.extend(outcome?);
         }
         Ok(built)
     })

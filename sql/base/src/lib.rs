@@ -39,6 +39,7 @@ pub mod store;
 pub mod striped;
 pub mod supervision;
 pub mod testing;
+pub mod thread;
 pub mod tree_counters;
 pub mod usage;
 mod wait;

@@ -1,6 +1,7 @@
 //! A subplan that the columnar engine runs, at the snapshot of each execution.
 
 use std::fmt;
+use std::mem::ManuallyDrop;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -8,6 +9,7 @@ use std::sync::{Arc, Weak};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::handoff::{Delegation, Supervisor};
 use alluvium_base::store::Interrupt;
+use alluvium_base::thread::Thread;
 use alluvium_catalog::Table;
 use alluvium_executor::engine::{Part, Rows};
 use alluvium_executor::{ExecContext, OperatorMemory};
@@ -113,8 +115,13 @@ impl Workers {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+        let Some(runtime) = self.runtime.take() else { return };
+        // Dropping a runtime waits for its threads, which this thread may not do. If no thread can be started, the runtime is leaked.
+        let runtime = ManuallyDrop::new(runtime);
+        let builder = std::thread::Builder::new().name("columnar-stop".to_owned());
+        // UNSUPERVISED: the thread only waits for the end of the pool.
+        if let Err(error) = Thread::spawn(builder, move || drop(ManuallyDrop::into_inner(runtime))) {
+            tracing::warn!(%error, "cannot stop the threads of the columnar engine");
         }
     }
 }

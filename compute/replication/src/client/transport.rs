@@ -93,7 +93,7 @@ pub(super) fn open(options: &Options<'_>, limit: &WaitLimit) -> Result<TcpStream
     };
     let thread = std::thread::Builder::new().name("connect".to_owned());
     // UNSUPERVISED: the thread only resolves a name and connects, which no interrupt can end.
-    thread.spawn(move || drop(sender.send(connect()))).map_err(failure)?;
+    alluvium_base::thread::Thread::spawn(thread, move || drop(sender.send(connect()))).map_err(failure)?;
     let socket = limit.complete(|| match receiver.recv_timeout(POLL_INTERVAL) {
         Ok(outcome) => outcome,
         Err(RecvTimeoutError::Timeout) => Err(ErrorKind::WouldBlock.into()),

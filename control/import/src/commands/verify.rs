@@ -119,8 +119,11 @@ impl Snapshots {
         let Self { source, target, .. } = self;
         std::thread::scope(|scope| {
             let thread = scope.spawn(move || read(source));
-            let at_target = read(target)?;
-            Ok([thread.join().expect("a query does not panic")?, at_target])
+            // The thread is joined before an error is returned, because the scope would detach it.
+            let at_target = read(target);
+            let at_source = thread.join().expect("a query does not panic");
+            let at_target = at_target?;
+            Ok([at_source?, at_target])
         })
     }
 

@@ -24,6 +24,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 use crate::stack::STACK_BYTES;
 use crate::supervision;
+use crate::thread::Thread;
 
 /// The work that a statement, or a request of another compute, has handed to other threads. That work is cancelled when this is dropped.
 pub struct Delegation(Supervisor);
@@ -92,7 +93,7 @@ impl Supervisor {
         };
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES);
         // UNSUPERVISED: this is the hand-off itself.
-        let started = builder.spawn(body).map(drop);
+        let started = Thread::spawn(builder, body).map(drop);
         started.map_err(|error| {
             SqlError::new(SqlState::INSUFFICIENT_RESOURCES, format!("could not start a thread: {error}"))
         })
