@@ -61,6 +61,19 @@ async fn values_and_variables_count_against_the_memory_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_columns_of_a_stored_row_are_bounded_together() {
+    let columns: Vec<_> = (0..1500).map(|number| format!("c{number} pg_temp.words")).collect();
+    let create = format!(
+        "CREATE TYPE pg_temp.words AS RANGE (SUBTYPE = text); CREATE TEMPORARY TABLE wide ({})",
+        columns.join(", ")
+    );
+    // All columns share one value, so the row takes a megabyte until it is encoded.
+    let shared = "(SELECT pg_temp.words(repeat('x', 1000000), NULL) AS v OFFSET 0) AS s";
+    let insert = format!("INSERT INTO wide SELECT {} FROM {shared}", ["v"; 1500].join(", "));
+    check(LONG, &[(&create, "00000"), (&insert, "54000")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_calls_obey_the_timeout() {
     let cases = [
         "SELECT regexp_replace(repeat('a', 200000), 'a*b|a', 'x', 'g')",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, Statement};
+use alluvium_base::{memory, supervision};
 use alluvium_catalog::{LONG_BYTES, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_INLINE_VALUE_BYTES;
@@ -101,6 +102,8 @@ impl RowCodec {
     ) -> Result<()> {
         encoder.begin();
         let mut bytes = 0;
+        // The part of `bytes` that stays in the row. The row is one value in memory, and is copied in one step.
+        let mut inline_bytes = 0;
         for (datum, column) in row.iter().zip(&self.columns) {
             if !kept.is_empty()
                 && let Some(stored) = kept.get(column.column)
@@ -108,7 +111,8 @@ impl RowCodec {
                 encoder.push_long(&self.layout, stored);
                 continue;
             }
-            bytes += variable_bytes(datum);
+            let value_bytes = variable_bytes(datum);
+            bytes += value_bytes;
             if bytes > MAX_ROW_BYTES {
                 let message = format!("row is too big: its size exceeds the maximum of {MAX_ROW_BYTES} bytes");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
@@ -120,6 +124,11 @@ impl RowCodec {
                 if shape.is_some_and(|shape| !shape.fits(datum)) {
                     return Err(stale_value());
                 }
+                if out_of_line::is_long(value_bytes) {
+                    // Columns can share one value, so nothing has charged for their sum yet.
+                    memory::check_value_bytes(inline_bytes)?;
+                    supervision::poll()?;
+                }
                 encoder.push(&self.layout, |out| encode_shaped(datum, shape, out));
                 if self.apart[column.column]
                     && out_of_line::is_long(encoder.last_variable_bytes(&self.layout))
@@ -127,6 +136,8 @@ impl RowCodec {
                 {
                     let stored = out_of_line::put_away(encoder.take_last(), LONG_BYTES, tree, sink)?;
                     encoder.push_long(&self.layout, &stored);
+                } else {
+                    inline_bytes += value_bytes;
                 }
             }
         }
@@ -272,7 +283,7 @@ fn damaged(error: MalformedRow) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, error.to_string())
 }
 
-/// Bytes of the values that can be long; the others do not matter to the row limit.
+/// The approximate stored size of a value, for the row limit. Every kind is named, so that a new one cannot pass as short.
 fn variable_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),
@@ -280,7 +291,13 @@ fn variable_bytes(datum: &Datum) -> usize {
         Datum::Array(array) => array.elements.iter().map(|element| 4 + variable_bytes(element)).sum(),
         Datum::Record(record) => record.values.iter().map(|field| 4 + variable_bytes(field)).sum(),
         Datum::Jsonb(document) => document.bytes().len(),
-        _ => 16,
+        Datum::Numeric(_) | Datum::Bits(_) | Datum::Range(_) | Datum::Extension(_) | Datum::Collated(_) => {
+            datum.heap_bytes()
+        }
+        Datum::Null | Datum::Bool(_) | Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Money(_) => 16,
+        Datum::Float4(_) | Datum::Float8(_) | Datum::Uuid(_) | Datum::Inet(_) | Datum::PgLsn(_) => 16,
+        Datum::Date(_) | Datum::Time(_) | Datum::Timetz(..) | Datum::Timestamp(_) | Datum::Timestamptz(_) => 16,
+        Datum::Interval(_) | Datum::Enum(_) | Datum::Oid(_) => 16,
     }
 }
 
