@@ -58,6 +58,7 @@ fn functions_read_and_move_a_slot_that_survives_a_kill() {
         ("SELECT pg_replication_slot_advance('s', '0/1')", "55000"),
         ("SELECT pg_logical_slot_peek_changes('d', NULL, NULL)", "55000"),
         ("SELECT pg_logical_slot_peek_changes('s', NULL, NULL, 'colour', 'red')", "22023"),
+        ("SELECT pg_logical_slot_peek_changes('s', NULL, NULL, 'colour', repeat('red,', 3000000))", "54000"),
         ("SET ROLE plain; SELECT pg_logical_slot_peek_changes('s', NULL, NULL)", "42501"),
         ("SET ROLE plain; SELECT pg_drop_replication_slot('s')", "42501"),
     ] {

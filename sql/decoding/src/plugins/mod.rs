@@ -53,6 +53,7 @@ impl OutputPlugin {
     }
 
     pub(crate) fn start(self, options: &[PluginOption], eval: &EvalContext) -> Result<Box<dyn Plugin>> {
+        options::require_short(options)?;
         Ok(match self {
             Self::Pgoutput => Box::new(pgoutput::Pgoutput::new(options)?),
             Self::TestDecoding => Box::new(test_decoding::TestDecoding::new(options, eval)?),

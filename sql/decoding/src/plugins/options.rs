@@ -45,6 +45,18 @@ impl PluginOption {
     }
 }
 
+/// 54000 if the options are too long together. A plugin parses its lists in one step, and searches them for each change.
+pub(crate) fn require_short(options: &[PluginOption]) -> Result<()> {
+    const MAX_BYTES: usize = 1 << 20;
+    // One byte is added for each option, so that their number is bounded too.
+    let bytes: usize = options.iter().map(|option| 1 + option.name.len() + option.text().len()).sum();
+    if bytes <= MAX_BYTES {
+        return Ok(());
+    }
+    let message = format!("the options of the output plugin exceed the limit of {MAX_BYTES} bytes");
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+}
+
 /// 42601 if an option is given twice.
 pub(crate) fn require_distinct(options: &[PluginOption]) -> Result<()> {
     let mut seen = HashSet::new();
