@@ -346,6 +346,11 @@ async fn conditions_pass_a_locking_clause_and_are_rechecked() {
 }
 
 #[tokio::test]
+async fn a_row_takes_its_keys_in_the_order_in_which_they_were_declared() {
+    run("locks/index_order").await.0.stop();
+}
+
+#[tokio::test]
 async fn merge_rechecks_rows_that_are_not_matched_by_source() {
     run("merge_by_source").await.0.stop();
 }

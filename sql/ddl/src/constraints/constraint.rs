@@ -19,6 +19,9 @@ pub(crate) struct NewConstraint {
     pub kind: ConstraintKind,
 }
 
+/// Constraints that stand behind columns, each with the name of its column.
+pub(crate) type ColumnConstraints = Vec<(String, NewConstraint)>;
+
 #[derive(Clone, Debug)]
 pub(crate) enum ConstraintKind {
     PrimaryKey(NewKey),
@@ -45,6 +48,15 @@ impl ConstraintKind {
     /// The same check, marked as standing for NOT NULL if `is_not_null`.
     pub fn for_not_null(self, is_not_null: bool) -> Self {
         if is_not_null { Self::NotNullCheck(Box::new(self)) } else { self }
+    }
+
+    /// Whether it is a condition on single rows: a check, or NOT NULL.
+    pub fn is_check(&self) -> bool {
+        match self {
+            Self::Check(..) | Self::NotNull(_) | Self::PrivateCheck(..) => true,
+            Self::PrimaryKey(..) | Self::Unique(..) | Self::Exclusion(..) | Self::ForeignKey(_) => false,
+            Self::Unenforced(kind) | Self::NotNullCheck(kind) => kind.is_check(),
+        }
     }
 
     /// Its place among the constraints of a new table. Keys come first, so that a generated CHECK name never takes a key's.

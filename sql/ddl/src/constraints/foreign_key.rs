@@ -362,6 +362,11 @@ impl DdlTransaction<'_> {
             .collect()
     }
 
+    /// Whether a foreign key depends on an index.
+    pub fn is_referenced_index(&self, index: Oid) -> bool {
+        !self.references_by_index(index).is_empty()
+    }
+
     /// Before the index of a key goes: foreign keys that need it stop that (2BP01) or, with CASCADE, go too.
     pub fn release_index(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
         let found = self.references_by_index(index);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Index, Relation, Table, class};
+use alluvium_catalog::{Index, Oid, Relation, Table};
 use alluvium_syntax::ast::Constraint;
 
 use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
+use crate::tables::alter_table::table_of;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
 /// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, on a locked table.
@@ -56,6 +57,12 @@ pub(crate) fn add(
     }
     let mut table = Table::clone(&old);
     let deferral = deferral(&written.attributes);
+    if deferral.is_deferrable() && (old.attached_to(index.oid).is_some() || work.is_referenced_index(index.oid)) {
+        // Both rely on a key that holds at all times.
+        return Err(SqlError::unsupported(
+            "a deferrable constraint USING an index that a foreign key or a partitioned index needs",
+        ));
+    }
     if primary || deferral.is_deferrable() {
         // The index cannot serve: rows are stored by their primary key, and the entries of a deferrable key have another form.
         let name = |at: &usize| old.columns[*at].name.clone();
@@ -69,12 +76,14 @@ pub(crate) fn add(
             options: index.options.clone(),
         };
         work.context.transaction.drop_tree(index.tree())?;
-        work.delete_comments(class::RELATION, index.oid)?;
         table.indexes.retain(|other| other.oid != index.oid);
         work.put_table(table.clone())?;
         let kind = if primary { ConstraintKind::PrimaryKey(key) } else { ConstraintKind::Unique(key) };
         let constraint = NewConstraint { name: Some(constraint), kind };
-        return work.add_constraint(&Arc::new(table), constraint, false);
+        work.add_constraint(&Arc::new(table), constraint, false)?;
+        let mut table = Table::clone(&*table_of(work, old.oid)?);
+        take_place(&mut table, &old, index.oid);
+        return work.put_table(table);
     }
     if constraint != index.name {
         work.index_name(&old, Some(constraint.clone()), &[], "")?;
@@ -84,4 +93,16 @@ pub(crate) fn add(
         *found = Arc::new(Index { name: constraint.clone(), constraint: true, constraint_oid, ..Index::clone(found) });
     }
     work.put_table(table)
+}
+
+/// Gives the key that `table` has just got the OID and the position of the index of `old` that it replaces. Foreign keys, comments and
+/// the replica identity name the index by that OID, and a row takes its keys in the order of the indexes.
+fn take_place(table: &mut Table, old: &Table, index: Oid) {
+    if let Some(key) = table.primary_key.as_mut().filter(|_| old.primary_key.is_none()) {
+        key.oid = index;
+        return;
+    }
+    let added = table.indexes.pop().expect("any other key has an index");
+    let position = old.indexes.iter().position(|own| own.oid == index).expect("the index is one of the table's");
+    table.indexes.insert(position, Arc::new(Index { oid: index, ..Index::clone(&added) }));
 }

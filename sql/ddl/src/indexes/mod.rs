@@ -5,6 +5,7 @@ mod handover;
 pub(crate) mod hypothetical;
 pub(crate) mod index;
 pub(crate) mod online_index;
+pub(crate) mod order;
 pub(crate) mod progress;
 pub(crate) mod purge;
 mod retirement;

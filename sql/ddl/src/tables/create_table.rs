@@ -8,9 +8,10 @@ use alluvium_planner::plan::Expr as BoundExpr;
 use alluvium_syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
 use alluvium_types::{BaseType, DataType};
 
+use super::alter_table::table_of;
 use super::like::LikeClauses;
 use super::options::table_options;
-use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes};
+use crate::constraints::constraint::{NewConstraint, refuse_unsupported_attributes, without_repeated_keys};
 use crate::sequence::{SequenceSpec, define};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
@@ -29,7 +30,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
         _ => None,
     });
-    let of_table = of_table.collect::<Result<Vec<_>>>()?;
+    let mut of_table = of_table.collect::<Result<Vec<_>>>()?.into_iter();
     let Some((schema, name)) =
         work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
     else {
@@ -41,10 +42,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged && statement.partition_by.is_none();
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
-    let mut constraints = work.inherit_columns(&mut table, statement)?;
+    let mut of_options = work.inherit_columns(&mut table, statement)?;
     if let Some(TableOrigin::Type(name)) = &statement.origin {
-        constraints = work.add_typed_columns(&mut table, name, &statement.elements)?;
+        of_options = work.add_typed_columns(&mut table, name, &statement.elements)?;
     }
+    // Constraints of one rank keep the written order, which decides their generated names and the order in which a row takes its keys.
+    let mut constraints = Vec::new();
     let mut likenesses = LikeClauses::default();
     for element in &statement.elements {
         match element {
@@ -54,21 +57,35 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
                 constraints.extend(new.constraints);
             }
             TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
-            TableElement::Constraint(_) | TableElement::ColumnOptions(..) => {}
+            TableElement::Constraint(_) => constraints.extend(of_table.next()),
+            TableElement::ColumnOptions(column, _) => {
+                let own = of_options.extract_if(.., |(name, _)| *name == column.name);
+                constraints.extend(own.map(|(_, constraint)| constraint));
+            }
         }
     }
     // Also of the columns that it copies or inherits.
     table.live_columns().try_for_each(|(_, column)| work.require_type_usage(column.data_type))?;
     (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
     table.inheritance.key = statement.partition_by.as_ref().map(|by| work.partition_key(&table, by)).transpose()?;
-    constraints.extend(of_table);
+    assert!(of_options.is_empty(), "constraints without an element: {of_options:?}");
     constraints.sort_by_key(|constraint| constraint.kind.rank());
-    for constraint in crate::constraints::constraint::without_repeated_keys(constraints) {
+    // A partition gets the keys of its parent before its own.
+    let (first, last): (Vec<_>, Vec<_>) = without_repeated_keys(constraints)
+        .into_iter()
+        .partition(|constraint| !table.is_partition() || constraint.kind.is_check());
+    for constraint in first {
         work.attach_constraint(&mut table, constraint)?;
     }
     likenesses.finish(work, &mut table)?;
     work.put_table(table)?;
-    work.finish_inheritance(oid)
+    work.finish_inheritance(oid)?;
+    if last.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::clone(&*table_of(work, oid)?);
+    last.into_iter().try_for_each(|constraint| work.attach_constraint(&mut table, constraint))?;
+    work.put_table(table)
 }
 
 /// 42701 for the name of a system column.

@@ -124,24 +124,29 @@ impl DdlTransaction<'_> {
     }
 
     fn copy_indexes(&mut self, table: &mut Table, source: &Table, comments: bool) -> Result<()> {
-        let name = |at: &usize| source.columns[*at].name.clone();
-        if let Some(key) = &source.primary_key {
-            let (columns, include) = (key.columns.iter().map(name).collect(), key.include.iter().map(name).collect());
-            let kind = ConstraintKind::PrimaryKey(NewKey {
-                columns,
-                include,
-                options: key.options.clone(),
-                ..NewKey::default()
-            });
-            self.attach_constraint(table, NewConstraint { name: None, kind })?;
-        }
-        for index in &source.indexes {
+        for oid in crate::indexes::order::oldest_first(source) {
+            let Some(index) = source.index(oid) else {
+                self.copy_primary_key(table, source)?;
+                continue;
+            };
             let copied =
                 Index { tree: self.create_tree_in(table.oid)?.0.0, ..self.copied_index(table, source, index)? };
             self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
             table.indexes.push(Arc::new(copied));
         }
         Ok(())
+    }
+
+    fn copy_primary_key(&mut self, table: &mut Table, source: &Table) -> Result<()> {
+        let key = source.primary_key.as_ref().expect("only the primary key has no index of its own");
+        let names = |columns: &[usize]| columns.iter().map(|at| source.columns[*at].name.clone()).collect();
+        let kind = ConstraintKind::PrimaryKey(NewKey {
+            columns: names(&key.columns),
+            include: names(&key.include),
+            options: key.options.clone(),
+            ..NewKey::default()
+        });
+        self.attach_constraint(table, NewConstraint { name: None, kind })
     }
 
     /// An index of `source` for a table with the same columns, under a new name. It has no tree of its own yet.

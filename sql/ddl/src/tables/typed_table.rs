@@ -9,7 +9,7 @@ use alluvium_syntax::ast::{
 };
 
 use super::create_table::add_column;
-use crate::constraints::constraint::NewConstraint;
+use crate::constraints::constraint::ColumnConstraints;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
 /// The definition of a column of a type.
@@ -35,7 +35,7 @@ impl DdlTransaction<'_> {
         table: &mut Table,
         name: &ast::QualifiedName,
         elements: &[TableElement],
-    ) -> Result<Vec<NewConstraint>> {
+    ) -> Result<ColumnConstraints> {
         let (oid, attributes) = self.type_of_table(name)?;
         let mut options: Vec<(&str, &Qualifiers)> = Vec::new();
         for element in elements {
@@ -61,11 +61,11 @@ impl DdlTransaction<'_> {
             let own =
                 options.iter().find(|(column, _)| *column == name).map(|(_, qualifiers)| Qualifiers::clone(qualifiers));
             let definition =
-                column_definition(Ident::new(name), identity::type_name(data_type), own.unwrap_or_default());
+                column_definition(Ident::new(&name), identity::type_name(data_type), own.unwrap_or_default());
             let mut new = self.new_column(table, &definition)?;
             (new.column.data_type, new.column.collation) = (data_type, new.column.collation.or(collation));
             add_column(table, new.column)?;
-            constraints.extend(new.constraints);
+            constraints.extend(new.constraints.into_iter().map(|constraint| (name.clone(), constraint)));
         }
         Ok(constraints)
     }

@@ -11,7 +11,7 @@ use alluvium_types::Datum;
 
 use super::link::NewLink;
 use super::{by_names, error, wrong_kind};
-use crate::constraints::constraint::NewConstraint;
+use crate::constraints::constraint::{ColumnConstraints, NewConstraint};
 use crate::tables::create_table::add_column;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
@@ -30,7 +30,7 @@ pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column
 
 impl DdlTransaction<'_> {
     /// Locks the parents of a new table, and gives it their columns. Returns the constraints that stand behind a partition's columns.
-    pub fn inherit_columns(&mut self, table: &mut Table, statement: &CreateTable) -> Result<Vec<NewConstraint>> {
+    pub fn inherit_columns(&mut self, table: &mut Table, statement: &CreateTable) -> Result<ColumnConstraints> {
         if let Some(TableOrigin::Partition { parent, bound }) = &statement.origin {
             let parent = self.lock_parent(table, parent, NewLink::CreatedPartition)?;
             self.require_unused(&parent, "CREATE TABLE .. PARTITION OF")?;
@@ -152,7 +152,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Applies what PARTITION OF says about single columns. As in PostgreSQL, a column keeps its parent's collation despite COLLATE.
-    fn apply_column_options(&mut self, table: &mut Table, elements: &[TableElement]) -> Result<Vec<NewConstraint>> {
+    fn apply_column_options(&mut self, table: &mut Table, elements: &[TableElement]) -> Result<ColumnConstraints> {
         let (mut constraints, mut seen) = (Vec::new(), Vec::new());
         for element in elements {
             let TableElement::ColumnOptions(ast::Ident { name, .. }, Qualifiers { constraints: written, .. }) = element
@@ -195,7 +195,7 @@ impl DdlTransaction<'_> {
                             "generated columns are not supported on partitions",
                         );
                     }
-                    _ => constraints.push(NewConstraint::new(constraint, Some(name))?),
+                    _ => constraints.push((name.clone(), NewConstraint::new(constraint, Some(name))?)),
                 }
             }
         }

@@ -9,16 +9,13 @@ use alluvium_syntax::ast;
 
 use super::{by_names, error};
 use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey, find_constraint};
+use crate::indexes::order::oldest_first;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
-
-fn indexes(table: &Table) -> impl Iterator<Item = Oid> + '_ {
-    table.primary_key.iter().map(|key| key.oid).chain(table.indexes.iter().map(|index| index.oid))
-}
 
 /// The objects of a table that can be parts or have parts.
 pub(super) fn objects(table: &Table) -> impl Iterator<Item = Oid> + '_ {
     let triggers = table.triggers.iter().filter(|trigger| trigger.for_each_row).map(|trigger| trigger.oid);
-    indexes(table).chain(table.foreign_keys.iter().map(|key| key.oid)).chain(triggers)
+    oldest_first(table).chain(table.foreign_keys.iter().map(|key| key.oid)).chain(triggers)
 }
 
 fn names(table: &Table, positions: &[usize]) -> Vec<String> {
@@ -182,7 +179,7 @@ impl DdlTransaction<'_> {
         if let Some(part) = table.part_of(whole.oid()) {
             return Ok(part);
         }
-        for oid in indexes(table).filter(|oid| table.attached_to(*oid).is_none()) {
+        for oid in oldest_first(table).filter(|oid| table.attached_to(*oid).is_none()) {
             let own = TableIndex { table: table.clone(), index: table.index(oid).cloned() };
             if has_constraint_of(&own, whole) && shape(&own)? == shape(whole)? {
                 return Ok(oid);
@@ -212,7 +209,7 @@ impl DdlTransaction<'_> {
                 self.add_constraint(table, NewConstraint { name: None, kind: ConstraintKind::PrimaryKey(key) }, false)?;
             }
         }
-        let added = indexes(&*self.table(table.oid)?).find(|oid| indexes(table).all(|known| known != *oid));
+        let added = oldest_first(&*self.table(table.oid)?).find(|oid| oldest_first(table).all(|known| known != *oid));
         added.ok_or_else(|| SqlError::internal("a partition is missing its index"))
     }
 
