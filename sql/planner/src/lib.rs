@@ -107,6 +107,8 @@ pub(crate) struct Planner<'c> {
     cte_rows: Vec<f64>,
     /// The conditions that CTEs have taken from their readers, by id.
     cte_filters: std::collections::BTreeMap<usize, Vec<logical::scalar::Scalar>>,
+    /// The ids of the CTEs that lock rows when they are read.
+    locking_ctes: std::collections::BTreeSet<usize>,
     derived: statistics::derived::DerivedColumns,
     /// Columns that have one value during each scan of the subtree that is being planned. They are estimated like parameters.
     outer_columns: ColumnSet,
@@ -146,6 +148,7 @@ impl<'c> Planner<'c> {
             outer: Vec::new(),
             cte_rows: Vec::new(),
             cte_filters: std::collections::BTreeMap::new(),
+            locking_ctes: std::collections::BTreeSet::new(),
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),

@@ -346,6 +346,11 @@ async fn conditions_pass_a_locking_clause_and_are_rechecked() {
 }
 
 #[tokio::test]
+async fn lists_and_volatile_or_constant_conditions_precede_the_locks() {
+    run("locking_clauses/early_conditions").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_row_takes_its_keys_in_the_order_in_which_they_were_declared() {
     run("locks/index_order").await.0.stop();
 }

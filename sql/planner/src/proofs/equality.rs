@@ -45,7 +45,7 @@ pub(crate) fn comparison_of_one_type(condition: &mut Scalar) {
 
 /// Each side of a strict equality within one family that is a column, with the other side. The column may have a cast that keeps its
 /// value.
-pub(super) fn equated(condition: &Scalar) -> impl Iterator<Item = (ColumnId, &Scalar)> {
+pub(crate) fn equated(condition: &Scalar) -> impl Iterator<Item = (ColumnId, &Scalar)> {
     let sides = equality(condition).filter(|(a, b)| is_one_family(a.data_type(), b.data_type()));
     sides.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).filter_map(|(own, other)| {
         let (id, data_type) = exact_column(own)?;

@@ -3,6 +3,7 @@
 //! The locks and privileges of the removed tables stay, because the binder has recorded them. So does the plan's dependency on
 //! their unique keys.
 
+use super::locking::is_grouped_by_join_keys;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -18,7 +19,7 @@ impl Planner<'_> {
                 && self.has_single_match(right, on)
                 && !on.iter().any(Scalar::is_volatile)
                 && !right.is_volatile()
-                && !right.locks_rows();
+                && (!right.locks_rows() || is_grouped_by_join_keys(right, on));
             if !is_removable {
                 return;
             }

@@ -2,25 +2,68 @@
 //!
 //! - A condition on a subquery or a view with FOR UPDATE is tested before a row is locked, even if it is volatile. It also joins the
 //!   recheck, because the row may change while its lock is awaited.
-//! - A condition with IN, ANY or ALL over a subquery does not pass, nor does one with a subquery that reads the row.
+//! - A condition with IN, ANY or ALL over a subquery does not pass, nor does one with a subquery that reads the row. But IN over constant
+//!   VALUES or over a SELECT without FROM passes as a comparison with those values.
+//! - A volatile condition that reads only one side of a join is tested on that side, if it locks rows.
 //! - Of a join's conditions only constants pass: `s.id + 1 = t.id AND t.id = 7` gives `s.id + 1 = 7`. So do the consequences of an OR
 //!   for one side. No join searches a locking subquery once for each row of its other side.
-//! - A condition that reads no row reaches every locking clause below it, so that none runs if it is false.
+//! - A condition that reads no row reaches every locking clause and every scan of a locking CTE below it, so that none runs if it is false.
 //! - No other condition passes LIMIT or OFFSET, and none enters a CTE that locks rows.
+//! - A left join that nothing reads is left out with its locking clauses only if its right side is grouped by the keys of the join.
 
 use alluvium_types::DataType;
 
+use super::constant_folding::fold;
+use super::ctes::locks_at_any_level;
 use super::pushdown::Placement;
-use super::simplify::{conjuncts, implied_by_terms, may_substitute, null_with};
+use super::simplify::{conjuncts, implied_by_terms, may_substitute, null_with, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::plan::JoinKind;
+use crate::proofs::equality::equated;
 use crate::proofs::expression_values::equated_expressions;
 use crate::recheck::add_condition;
 
 impl Planner<'_> {
+    /// Notes the CTEs of a statement that lock rows when they are read.
+    pub(super) fn find_locking_ctes(&mut self, rel: &mut Rel) {
+        // A pass visits inner WITH clauses first, so each further one is for a level of nesting.
+        loop {
+            let known_count = self.locking_ctes.len();
+            rel.for_each_rel_mut(&mut |rel| {
+                let Rel::With { ctes, .. } = &*rel else { return };
+                for cte in ctes {
+                    let mut terms = std::iter::once(&cte.query).chain(cte.recursive.as_ref().map(|(term, ..)| term));
+                    if terms.any(|term| locks_at_any_level(term) || self.leads_to_locks(term)) {
+                        self.locking_ctes.insert(cte.id);
+                    }
+                }
+            });
+            if self.locking_ctes.len() == known_count {
+                return;
+            }
+        }
+    }
+
+    /// Whether a tree has a locking clause or the scan of a locking CTE outside its scalars.
+    pub(super) fn leads_to_locks(&self, rel: &Rel) -> bool {
+        let mut found = match rel {
+            Rel::Cte { id, .. } => self.locking_ctes.contains(id),
+            other => matches!(other, Rel::Lock { .. }),
+        };
+        rel.for_each_input(&mut |input| found = found || self.leads_to_locks(input));
+        found
+    }
+
+    /// Copies of the predicates that read none of the `own` columns of an operator, if its input locks rows. Where such a predicate is
+    /// false, the operator's rows are discarded, so its input need not run.
+    pub(super) fn one_time_conditions(&self, input: &Rel, own: &ColumnSet, predicates: &[Scalar]) -> Vec<Scalar> {
+        let mut one_time = predicates.iter().filter(|predicate| is_one_time(predicate, own)).peekable();
+        if one_time.peek().is_some() && self.leads_to_locks(input) { one_time.cloned().collect() } else { Vec::new() }
+    }
+
     /// Pushes predicates through a [`Rel::Lock`] and the select list `exprs` that is computed above it.
     pub(super) fn push_lock(&mut self, mut lock: Rel, exprs: Vec<(ColumnId, Scalar)>, predicates: Vec<Scalar>) -> Rel {
         let mut own = ColumnSet::output(&lock);
@@ -41,8 +84,13 @@ impl Planner<'_> {
     /// Adds to each side of a join that locks rows the conditions that PostgreSQL derives for it. Another side would only be read
     /// faster with them, and might fail on further rows.
     pub(super) fn narrow_locks(&self, kind: JoinKind, sides: [&Rel; 2], placed: &mut Placement) {
-        for at in (0..2).filter(|at| sides[*at].locks_rows()) {
-            let derived = self.derived_conditions(kind, sides, at, placed);
+        for at in (0..2).filter(|at| self.leads_to_locks(sides[*at])) {
+            let mut derived = one_time_conditions_for_side(kind, sides, at, placed);
+            // No other condition enters a CTE.
+            if sides[at].locks_rows() {
+                derived.extend(self.derived_conditions(kind, sides, at, placed));
+                move_volatile_conditions(kind, sides, at, placed);
+            }
             let present = if at == 0 { &mut placed.left } else { &mut placed.right };
             for condition in derived {
                 if !present.iter().any(|own| own.same(&condition)) {
@@ -57,16 +105,7 @@ impl Planner<'_> {
         let outputs = sides.map(ColumnSet::output);
         let mut own = ColumnSet::defined(sides[0]);
         own.union_with(&ColumnSet::defined(sides[1]));
-        let mut joined = outputs[0].clone();
-        joined.union_with(&outputs[1]);
-        // Conditions that read no row have been placed on the left side, except for a full join.
-        let elsewhere: &[Scalar] = match kind {
-            JoinKind::Full => &placed.above,
-            _ if at == 1 => &placed.left,
-            _ => &[],
-        };
-        let mut derived: Vec<Scalar> =
-            elsewhere.iter().filter(|condition| is_one_time(condition, &joined)).cloned().collect();
+        let mut derived = Vec::new();
 
         if kind == JoinKind::Full {
             // USING merges both keys by COALESCE. Each row of the join has there the key of either of its rows.
@@ -98,7 +137,111 @@ impl Planner<'_> {
                 }
             }
         }
+        if kind == JoinKind::Semi && at == 0 {
+            derived.extend(placed.on.iter().filter_map(|condition| self.with_listed_values(condition, sides[1])));
+        }
         derived
+    }
+
+    /// For the condition `x = y` of a semi join whose `right` side lists the values of `y`: the comparison of `x` with those values.
+    fn with_listed_values(&self, condition: &Scalar, right: &Rel) -> Option<Scalar> {
+        let Scalar::Call { function: operator, args, data_type } = condition else { return None };
+        let [key, listed] = args.as_slice() else { return None };
+        if !operator.is_equality()
+            || condition.is_volatile()
+            || ColumnSet::of(key).intersects(&ColumnSet::output(right))
+        {
+            return None;
+        }
+        let values = self.listed_values(listed.clone(), right)?;
+        if let [value] = values.as_slice() {
+            let args = vec![key.clone(), value.clone()];
+            return value.is_stable_constant().then(|| Scalar::Call {
+                function: operator.clone(),
+                args,
+                data_type: *data_type,
+            });
+        }
+        let element = *operator.args().get(1)?;
+        let is_constant = |value: &Scalar| matches!(value, Scalar::Literal { .. } | Scalar::Parameter { .. });
+        if element.base.is_polymorphic() || !values.iter().all(is_constant) {
+            return None;
+        }
+        let mut array = Scalar::ArrayLiteral { elements: values, data_type: element.bare().to_array() };
+        fold(&mut array, &self.context.eval);
+        Some(Scalar::Quantified {
+            expr: Box::new(key.clone()),
+            operator: operator.clone(),
+            array: Box::new(array),
+            all: false,
+        })
+    }
+
+    /// The values of an expression in the rows of VALUES or of a SELECT without FROM. `None` for any other tree.
+    fn listed_values(&self, mut expr: Scalar, rel: &Rel) -> Option<Vec<Scalar>> {
+        match rel {
+            Rel::Map { input, exprs } if may_substitute(&expr, exprs) => {
+                substitute(&mut expr, exprs);
+                self.listed_values(expr, input)
+            }
+            Rel::Values { rows, columns } => {
+                let value_in = |row: &Vec<Scalar>| {
+                    let definitions: Vec<_> = columns.iter().copied().zip(row.iter().cloned()).collect();
+                    let mut value = may_substitute(&expr, &definitions).then(|| expr.clone())?;
+                    substitute(&mut value, &definitions);
+                    fold(&mut value, &self.context.eval);
+                    Some(value)
+                };
+                rows.iter().map(value_in).collect()
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The conditions of a join that read no row and that side `at` lacks. They have been placed on the left side, except for a full join.
+fn one_time_conditions_for_side(kind: JoinKind, sides: [&Rel; 2], at: usize, placed: &Placement) -> Vec<Scalar> {
+    let mut joined = ColumnSet::output(sides[0]);
+    joined.union_with(&ColumnSet::output(sides[1]));
+    let elsewhere: &[Scalar] = match kind {
+        JoinKind::Full => &placed.above,
+        _ if at == 1 => &placed.left,
+        _ => &[],
+    };
+    elsewhere.iter().filter(|condition| is_one_time(condition, &joined)).cloned().collect()
+}
+
+/// Moves the volatile conditions that restrict only side `at` of a join to that side.
+fn move_volatile_conditions(kind: JoinKind, sides: [&Rel; 2], at: usize, placed: &mut Placement) {
+    let restrictions = match (kind, at) {
+        (JoinKind::Full | JoinKind::Right, _) => return,
+        (JoinKind::Inner, _) | (_, 1) => &mut placed.on,
+        _ => &mut placed.above,
+    };
+    let outputs = sides.map(ColumnSet::output);
+    let moved = restrictions.extract_if(.., |condition| {
+        let read = ColumnSet::of(condition);
+        condition.is_volatile() && read.intersects(&outputs[at]) && !read.intersects(&outputs[1 - at])
+    });
+    let side = if at == 0 { &mut placed.left } else { &mut placed.right };
+    side.extend(moved);
+}
+
+/// Whether the right side of a left join has one row for each value of the columns that the conditions equate with the left side,
+/// because it groups by them. PostgreSQL knows of no other proof for a subquery, so it takes the locks of every other one.
+pub(super) fn is_grouped_by_join_keys(right: &Rel, on: &[Scalar]) -> bool {
+    let is_join_key =
+        |id: ColumnId| on.iter().flat_map(equated).any(|(own, other)| own == id && !ColumnSet::of(other).is_empty());
+    match right {
+        Rel::Map { input, .. } | Rel::Filter { input, .. } => is_grouped_by_join_keys(input, on),
+        Rel::Aggregate { keys, sets: None, .. } => keys.iter().all(|(id, _)| is_join_key(*id)),
+        Rel::Distinct { columns, on: None, .. } | Rel::SetOp { columns, all: false, .. } => {
+            columns.iter().copied().all(is_join_key)
+        }
+        Rel::Distinct { on: Some(keys), .. } => {
+            keys.iter().all(|key| matches!(key, Scalar::Column { id, .. } if is_join_key(*id)))
+        }
+        _ => false,
     }
 }
 

@@ -95,6 +95,9 @@ impl Planner<'_> {
         if constructs.has_rechecks {
             rel.for_each_rel_mut(&mut |rel| crate::recheck::derive(rel, &mut self.columns));
             after("the derivation of rechecks", rel)?;
+            if constructs.has_ctes {
+                self.find_locking_ctes(rel);
+            }
         }
         if constructs.has_joins {
             self.null_extended = null_extended(rel);

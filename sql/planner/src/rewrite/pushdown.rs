@@ -52,7 +52,9 @@ impl Planner<'_> {
                     .map(|(id, _)| *id)
                     .collect();
                 let (stay, go) = split(predicates, |p| {
-                    ColumnSet::of(p).intersects(&fixed) || p.is_volatile() || !may_substitute(p, &exprs)
+                    ColumnSet::of(p).intersects(&fixed)
+                        || p.is_volatile() && !input.locks_rows()
+                        || !may_substitute(p, &exprs)
                 });
                 let go = self.substituted(go, &exprs);
                 let input = self.push(*input, go);
@@ -76,7 +78,9 @@ impl Planner<'_> {
                         || tells_equal_values_apart(p, &|id| grouped.contains(id))
                         || !may_substitute(p, &keys)
                 });
-                let go = self.substituted(go, &keys);
+                let mut go = self.substituted(go, &keys);
+                let own = keys.iter().map(|(id, _)| *id).chain(aggregates.iter().map(|(id, _)| *id)).collect();
+                go.extend(self.one_time_conditions(&input, &own, &stay));
                 let input = self.push(*input, go);
                 Rel::Aggregate { input: Box::new(input), keys, aggregates, sets }.filtered(stay)
             }
@@ -122,21 +126,26 @@ impl Planner<'_> {
                 // PostgreSQL moves nothing into EXCEPT, whose purpose may be to remove the rows on which a predicate fails.
                 let is_except = operation == SetOperation::Except;
                 let locks_rows = is_except && (left.locks_rows() || right.locks_rows());
+                // Each row of UNION ALL comes from one branch, so a volatile predicate is still tested once for it.
+                let takes_volatile =
+                    || all && operation == SetOperation::Union && (left.locks_rows() || right.locks_rows());
                 let (stay, go) = split(predicates, |p| {
-                    p.is_volatile()
+                    p.is_volatile() && !takes_volatile()
                         || locks_rows
                         || is_except && p.any(&node_may_fail)
                         || p.has_subquery() && (p.has_correlated_subquery() || p.size() > Scalar::MAX_COPIED_SIZE)
                         || tells_equal_values_apart(p, &is_matched)
                 });
-                let renamed = |to: &[ColumnId]| -> Vec<Scalar> {
+                let own = columns.iter().copied().collect();
+                let renamed = |branch: &Rel, to: &[ColumnId]| -> Vec<Scalar> {
                     let map: Vec<(ColumnId, Scalar)> =
                         columns.iter().zip(to).map(|(from, to)| (*from, self.columns.scalar(*to))).collect();
                     let mut moved = go.clone();
                     moved.iter_mut().for_each(|predicate| substitute(predicate, &map));
+                    moved.extend(self.one_time_conditions(branch, &own, &stay));
                     moved
                 };
-                let (for_left, for_right) = (renamed(&left_columns), renamed(&right_columns));
+                let (for_left, for_right) = (renamed(&left, &left_columns), renamed(&right, &right_columns));
                 let left = Box::new(self.push(*left, for_left));
                 let right = Box::new(self.push(*right, for_right));
                 let rel = Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns };
@@ -149,7 +158,12 @@ impl Planner<'_> {
                 let (stay, go) = split(predicates, |p| ColumnSet::of(p).intersects(&produced) || p.is_volatile());
                 go.into_iter().fold(rel, only_if).filtered(stay)
             }
-            Rel::Limit { input, limit, offset, ties } if input.locks_rows() => {
+            Rel::Cte { id, .. } if self.locking_ctes.contains(&id) => {
+                let own = ColumnSet::output(&rel);
+                let (go, stay) = split(predicates, |p| is_one_time(p, &own));
+                go.into_iter().fold(rel, only_if).filtered(stay)
+            }
+            Rel::Limit { input, limit, offset, ties } if self.leads_to_locks(&input) => {
                 let own = ColumnSet::output(&input);
                 let (go, stay) = split(predicates, |p| is_one_time(p, &own));
                 Rel::Limit { input: Box::new(self.push(*input, go)), limit, offset, ties }.filtered(stay)
