@@ -139,11 +139,17 @@ impl Cursors {
         if !self.is_used.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let mut held: Vec<_> = self.open.lock().values().filter(|cursor| chosen(cursor)).cloned().collect();
-        held.retain(|cursor| cursor.lock().is_ok());
-        held.iter().try_for_each(|cursor| cursor.lock()?.finish())?;
-        held.iter().for_each(|cursor| cursor.held.store(true, Ordering::Relaxed));
-        Ok(())
+        // Each further round needs a function in a cursor's query that opens another cursor.
+        loop {
+            let opened = self.mark();
+            let mut held: Vec<_> = self.open.lock().values().filter(|cursor| chosen(cursor)).cloned().collect();
+            held.retain(|cursor| cursor.lock().is_ok());
+            held.iter().try_for_each(|cursor| cursor.lock()?.finish())?;
+            if self.mark() == opened {
+                held.iter().for_each(|cursor| cursor.held.store(true, Ordering::Relaxed));
+                return Ok(());
+            }
+        }
     }
 
     /// The rows of `pg_cursors`.
