@@ -76,7 +76,7 @@ impl LockTable {
     }
 
     /// Waits in the queue of a lock until it could be granted in one mode, and leaves it as it was. The result is false if the request
-    /// was skipped. Errors are as for [`LockTable::lock`].
+    /// was skipped, or `recheck` has ended it. Errors are as for [`LockTable::lock`].
     pub(crate) fn wait_until_free(
         &self,
         owner: OwnerId,
@@ -84,8 +84,9 @@ impl LockTable {
         mode: LockModes,
         policy: WaitPolicy,
         interrupt: &Interrupt,
+        recheck: Option<Recheck<'_>>,
     ) -> Result<Observed<bool>> {
-        match self.acquire(owner, name, mode, policy, interrupt)? {
+        match self.acquire_rechecking(owner, name, mode, policy, interrupt, recheck)? {
             Acquired::Skipped => return Ok(Observed::read(false, Lsn::ZERO)),
             Acquired::Already => {}
             Acquired::New | Acquired::Raised(_) => self.give_back(owner, name, mode),

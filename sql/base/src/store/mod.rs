@@ -350,10 +350,21 @@ pub trait Transaction: Statements + Send + Sync {
     fn lock_or_claim(&self, tree: TreeId, key: &[u8], mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Waits as a claim of the key would, and takes nothing. False only with [`WaitPolicy::Skip`], if the key has another writer.
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
+    /// [`Transaction::wait_for_writer`] for a row that was reached through another key. Whenever a writer has gone that may have put
+    /// another row at `key`, `is_wanted` is asked. If it answers false, the wait ends and the result is false.
+    fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], is_wanted: &dyn Fn() -> Result<bool>) -> Result<bool>;
+    /// Waits for the lock of a row that was reached through another key. False if `is_wanted` has ended the wait, as in
+    /// [`Transaction::wait_for_writer_while`].
+    fn lock_while(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        is_wanted: &dyn Fn() -> Result<bool>,
+    ) -> Result<bool>;
     /// Locks the newest version of a row as [`RowLockMode::KeyShare`]. Under READ COMMITTED the row may be gone once the lock is held.
     /// Under REPEATABLE READ, 40001 if a commit since the snapshot has deleted it, put another row at its key, or
-    /// [updated its keys](Statement::has_key_update). False with [`WaitPolicy::Skip`] if the row is locked, and after a wait that has
-    /// ended early because a commit has put another row at the key.
+    /// [updated its keys](Statement::has_key_update). False only with [`WaitPolicy::Skip`], if the row is locked.
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool>;
     /// Records for [`Statement::has_key_update`] that a locked row is updated.
     fn note_update(&self, tree: TreeId, key: &[u8]);

@@ -419,6 +419,15 @@ impl Transaction for MemoryTransaction {
         Ok(is_free)
     }
 
+    /// This store ends no wait early, which is always safe.
+    fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], _: &dyn Fn() -> Result<bool>) -> Result<bool> {
+        self.wait_for_writer(tree, key, WaitPolicy::Block)
+    }
+
+    fn lock_while(&self, tree: TreeId, key: &[u8], mode: RowLockMode, _: &dyn Fn() -> Result<bool>) -> Result<bool> {
+        self.lock(tree, key, LockMode::Row(mode), WaitPolicy::Block)
+    }
+
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
         self.lock(tree, key, LockMode::Row(RowLockMode::KeyShare), wait)
     }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::EngineTransaction;
+use super::row_locks::RowWait;
 use crate::lock::{Acquired, LockModes, LockName};
 
 /// The number of claims that are taken before the transaction is told of them.
@@ -119,9 +120,11 @@ impl EngineTransaction {
     }
 
     /// Waits until a key's lock could be granted in one mode, and takes nothing. False if the request was skipped.
-    pub(super) fn wait_until_free(&self, tree: TreeId, key: &[u8], mode: LockModes, wait: WaitPolicy) -> Result<bool> {
+    pub(super) fn wait_until_free(&self, tree: TreeId, key: &[u8], mode: LockModes, wait: RowWait<'_>) -> Result<bool> {
         let name = LockName::row(tree, key);
-        let is_free = self.engine.locks.wait_until_free(self.owner, name, mode, wait, &self.shared.interrupt)?;
+        let interrupt = &self.shared.interrupt;
+        let is_free =
+            self.engine.locks.wait_until_free(self.owner, name, mode, wait.policy, interrupt, wait.recheck())?;
         Ok(self.dependencies.accept(is_free))
     }
 }

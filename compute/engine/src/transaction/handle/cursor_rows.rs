@@ -9,7 +9,7 @@ use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::EngineTransaction;
-use super::row_locks::{origin_of, too_many_moves};
+use super::row_locks::{FollowedRow, RowWait, origin_of, too_many_moves};
 use crate::sequencer::Since;
 use crate::transaction::moved_rows::Location;
 use crate::transaction::read;
@@ -48,6 +48,8 @@ impl EngineTransaction {
     fn lock_committed_key(&self, tree: TreeId, key: &[u8], snapshot: Lsn, mode: RowLockMode) -> Result<Option<Bytes>> {
         let locate = || self.dependencies.accept(self.engine.moved_rows.locate(tree, key, snapshot));
         let before = self.row_locks_mark(&self.shared.state.lock());
+        // A row that the transaction has inserted is not in the snapshot.
+        let origin = read::get_at(&self.engine.cache, tree, key, snapshot)?.and_then(|row| origin_of(&row));
         loop {
             self.shared.interrupt.check()?;
             let location = locate();
@@ -57,7 +59,25 @@ impl EngineTransaction {
                 Location::OtherTree => return Err(super::row_locks::moved_to_other_partition()),
                 Location::Replaced => return Ok(None),
             };
-            if self.acquire_row_if(tree, &present, mode, WaitPolicy::Block.into(), || locate() == location)?.is_none() {
+            let is_still_there = || locate() == location;
+            let request = |wait: RowWait<'_>| self.acquire_row_if(tree, &present, mode, wait, is_still_there);
+            let is_granted = match (request(WaitPolicy::Skip.into())?, origin) {
+                (Some(false), Some(origin)) => {
+                    let row = FollowedRow {
+                        tree,
+                        key: &present,
+                        location: &location,
+                        origin,
+                        snapshot,
+                        is_still_there: &is_still_there,
+                    };
+                    let Some(is_granted) = self.wait_unless_deleted(&row, WaitPolicy::Block, request)? else { break };
+                    is_granted
+                }
+                (Some(false), None) => request(WaitPolicy::Block.into())?,
+                (is_granted, _) => is_granted,
+            };
+            if is_granted != Some(true) {
                 continue;
             }
             let is_lost = location == Location::Unknown
@@ -66,18 +86,21 @@ impl EngineTransaction {
             if is_lost {
                 return Err(too_many_moves());
             }
-            if self.is_replaced(tree, key, snapshot, &present)? {
-                self.release_deleted_row(before, WaitPolicy::Block);
-                return Ok(None);
+            if self.is_replaced(tree, &present, origin)? {
+                break;
             }
             return Ok(Some(present));
         }
+        self.release_deleted_row(before, WaitPolicy::Block);
+        Ok(None)
     }
 
-    /// Whether the committed row at `present` is another than the one that `snapshot` shows at `key`.
-    fn is_replaced(&self, tree: TreeId, key: &[u8], snapshot: Lsn, present: &[u8]) -> Result<bool> {
-        let origin = |row: Option<Bytes>| row.and_then(|row| origin_of(&row));
-        let then = origin(read::get_at(&self.engine.cache, tree, key, snapshot)?);
-        Ok(then.is_some() && then != origin(self.dependencies.accept(self.engine.sequencer.get_newest(tree, present)?)))
+    /// Whether the committed row at `key` is another than one of the snapshot, which has this origin.
+    fn is_replaced(&self, tree: TreeId, key: &[u8], origin: Option<u32>) -> Result<bool> {
+        if origin.is_none() {
+            return Ok(false);
+        }
+        let committed = self.dependencies.accept(self.engine.sequencer.get_newest(tree, key)?);
+        Ok(origin != committed.and_then(|row| origin_of(&row)))
     }
 }

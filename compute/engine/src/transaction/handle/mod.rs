@@ -24,6 +24,7 @@ use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use self::row_locks::RowWait;
 use super::load::Loader;
 use super::locks::Locks;
 use super::moved_rows::Moves;
@@ -179,7 +180,6 @@ impl EngineTransaction {
         self.unsettled.store(0, Ordering::Release);
         state.statements.end_from(0);
         state.overlay.clear();
-        self.publish_changes_of_keys(state, committed);
         let handover = self.dependencies.finish(committed, &self.engine.positions);
         state.locks.finish(&self.engine.locks, handover);
     }
@@ -467,7 +467,23 @@ impl Transaction for EngineTransaction {
     }
 
     fn wait_for_writer(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
-        Ok(self.is_own_tree(tree) || self.wait_until_free(tree, key, LockModes::CLAIM, wait)?)
+        Ok(self.is_own_tree(tree) || self.wait_until_free(tree, key, LockModes::CLAIM, wait.into())?)
+    }
+
+    fn wait_for_writer_while(&self, tree: TreeId, key: &[u8], is_wanted: &dyn Fn() -> Result<bool>) -> Result<bool> {
+        Ok(self.is_own_tree(tree)
+            || self.wait_until_free(tree, key, LockModes::CLAIM, RowWait::while_wanted(is_wanted))?)
+    }
+
+    fn lock_while(
+        &self,
+        tree: TreeId,
+        key: &[u8],
+        mode: RowLockMode,
+        is_wanted: &dyn Fn() -> Result<bool>,
+    ) -> Result<bool> {
+        let wait = RowWait::while_wanted(is_wanted);
+        Ok(self.is_own_tree(tree) || self.acquire_row_if(tree, key, mode, wait, || true)? == Some(true))
     }
 
     fn lock_referenced(&self, tree: TreeId, key: &[u8], wait: WaitPolicy) -> Result<bool> {
@@ -501,7 +517,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
-        self.wait_until_free(tree, key, LockModes::of_row(RowLockMode::Exclusive), WaitPolicy::Block).map(drop)
+        self.wait_until_free(tree, key, LockModes::of_row(RowLockMode::Exclusive), WaitPolicy::Block.into()).map(drop)
     }
 
     fn reserve(&self, request: &Reservation<'_>, wait: WaitPolicy) -> Result<bool> {
@@ -514,7 +530,7 @@ impl Transaction for EngineTransaction {
             let rival = state.locks.reservations(&self.engine).try_add(request, &self.engine.positions)?;
             let Some(rival) = self.dependencies.accept(rival) else { return Ok(true) };
             drop(state);
-            if !self.wait_until_free(request.tree, &rival, LockModes::of_row(RowLockMode::Exclusive), wait)? {
+            if !self.wait_until_free(request.tree, &rival, LockModes::of_row(RowLockMode::Exclusive), wait.into())? {
                 return Ok(false);
             }
         }
@@ -702,8 +718,11 @@ impl Transaction for EngineTransaction {
             // The sequencer has refused it because of other commits, and does not tell which.
             self.dependencies.accept(Observed::read((), self.engine.positions.applied()));
         }
-        self.finish(&mut state, outcome.as_ref().ok().copied());
+        let committed = outcome.as_ref().ok().copied();
+        self.publish_changes_of_keys(&mut state, committed);
+        // The release of the locks makes waiters test their rows, which they can do only while no commit is moving rows.
         drop(moving);
+        self.finish(&mut state, committed);
         drop(state);
         // All locks are released: only its own client waits.
         self.engine.backpressure.pay_commit();

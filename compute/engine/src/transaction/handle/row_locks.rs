@@ -25,7 +25,7 @@ pub(super) struct RowLocksMark {
 /// The way in which a request waits for a row.
 #[derive(Clone, Copy)]
 pub(super) struct RowWait<'a> {
-    policy: WaitPolicy,
+    pub(super) policy: WaitPolicy,
     /// The test that a blocked request makes when its row may have been replaced. If the result is false, the request counts as skipped.
     is_still_wanted: Option<&'a dyn Fn() -> Result<bool>>,
 }
@@ -34,6 +34,31 @@ impl From<WaitPolicy> for RowWait<'_> {
     fn from(policy: WaitPolicy) -> Self {
         Self { policy, is_still_wanted: None }
     }
+}
+
+impl<'a> RowWait<'a> {
+    /// A wait that lasts as long as `is_wanted` holds.
+    pub(super) fn while_wanted(is_wanted: &'a dyn Fn() -> Result<bool>) -> Self {
+        Self { policy: WaitPolicy::Block, is_still_wanted: Some(is_wanted) }
+    }
+
+    /// The test in the form that the lock table takes.
+    pub(super) fn recheck(self) -> Option<Recheck<'a>> {
+        let is_wanted = self.is_still_wanted.filter(|_| self.policy == WaitPolicy::Block)?;
+        Some(Recheck { after: RecheckAfter::Replacement, is_wanted })
+    }
+}
+
+/// A row of a snapshot that has been followed through the moves of later commits.
+pub(super) struct FollowedRow<'a> {
+    pub(super) tree: TreeId,
+    /// The key at which the row is now, unless it has been deleted.
+    pub(super) key: &'a [u8],
+    pub(super) location: &'a Location,
+    pub(super) origin: u32,
+    pub(super) snapshot: Lsn,
+    /// The test whether `location` is still the row's.
+    pub(super) is_still_there: &'a dyn Fn() -> bool,
 }
 
 impl EngineTransaction {
@@ -97,21 +122,14 @@ impl EngineTransaction {
             return Ok(true);
         }
         let snapshot = self.transaction_snapshot()?.filter(|at| !self.engine.sequencer.attached_after(tree, *at));
-        let Some(snapshot) = snapshot else { return self.lock_newest_referenced_row(tree, key, wait) };
+        let Some(snapshot) = snapshot else {
+            return self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait);
+        };
         let require_usable = || self.require_same_keys(tree, key, snapshot);
         if !self.acquire_row_while(tree, key, RowLockMode::KeyShare, wait, &require_usable)? {
             return Ok(false);
         }
         require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true)
-    }
-
-    /// [`Transaction::lock_referenced`] where no snapshot has a say.
-    fn lock_newest_referenced_row(&self, tree: TreeId, key: &[u8], policy: WaitPolicy) -> Result<bool> {
-        let origin = || -> Result<Option<u32>> { Ok(self.get_latest(tree, key)?.and_then(|row| origin_of(&row))) };
-        let awaited = if policy == WaitPolicy::Block { origin()? } else { None };
-        let is_same_row = || Ok(origin()? == awaited);
-        let wait = RowWait { policy, is_still_wanted: Some(&is_same_row) };
-        Ok(self.acquire_row_if(tree, key, RowLockMode::KeyShare, wait, || true)? == Some(true))
     }
 
     /// Takes the lock of a row under REPEATABLE READ; false if it was skipped. A request that is bound to fail does not wait for the
@@ -175,10 +193,8 @@ impl EngineTransaction {
     ) -> Result<Option<bool>> {
         let (name, modes) = (LockName::row(tree, key), LockModes::of_row(mode));
         let under_earlier_locks = self.dependencies.under_locks();
-        let acquired = match wait.is_still_wanted.filter(|_| wait.policy == WaitPolicy::Block) {
-            Some(is_wanted) => {
-                self.request_rechecking(name, modes, Recheck { after: RecheckAfter::Replacement, is_wanted })?
-            }
+        let acquired = match wait.recheck() {
+            Some(recheck) => self.request_rechecking(name, modes, recheck)?,
             None => self.request_lock(name, modes, wait.policy)?,
         };
         if acquired == Acquired::New && !is_wanted() {
@@ -246,27 +262,20 @@ impl EngineTransaction {
             let is_still_there = || locate() == location;
             let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip.into(), is_still_there)?;
             if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
-                // If the row has been deleted, the lock is that of a newer row with its key. A row that has moved away is missing too,
-                // and it may have come back by the time its location is asked for. So both are read while no row moves.
-                let is_deleted = || -> Result<bool> {
-                    let read = || Ok(is_still_there() && lacks_origin(self.get_latest(tree, present)?, origin));
-                    let settled = (location != Location::Unknown).then(|| self.engine.moved_rows.while_settled(read));
-                    settled.flatten().unwrap_or(Ok(false))
+                let row = FollowedRow {
+                    tree,
+                    key: present,
+                    location: &location,
+                    origin,
+                    snapshot,
+                    is_still_there: &is_still_there,
                 };
-                if self.may_be_missing(tree, present, &location, origin, snapshot)? && is_deleted()? {
-                    break (location, LockedRow::Deleted);
-                }
-                let was_deleted = Cell::new(false);
-                let is_still_wanted = || {
-                    was_deleted.set(is_deleted()?);
-                    Ok(!was_deleted.get() && is_still_there())
+                let request = |wait: RowWait<'_>| self.lock_row_if(id, tree, present, mode, wait, is_still_there);
+                locked = match self.wait_unless_deleted(&row, wait, request)? {
+                    None => Some(LockedRow::Deleted),
+                    // A request that waits is skipped only if the row has moved on.
+                    Some(locked) => locked.filter(|locked| *locked != LockedRow::Skipped),
                 };
-                let rechecking = RowWait { policy: wait, is_still_wanted: Some(&is_still_wanted) };
-                locked = self.lock_row_if(id, tree, present, mode, rechecking, is_still_there)?;
-                // A request that waits is skipped only if the row has been deleted or has moved on.
-                if locked == Some(LockedRow::Skipped) {
-                    locked = was_deleted.get().then_some(LockedRow::Deleted);
-                }
             }
             match locked {
                 Some(locked) => break (location, locked),
@@ -298,16 +307,41 @@ impl EngineTransaction {
         Ok(locked)
     }
 
-    /// Whether a commit may have taken the row with this origin from the key to which it has been followed. Only the newest state can
-    /// confirm that, because a commit that is not visible yet may have brought the row back.
-    fn may_be_missing(
+    /// Makes the `request` for the lock of a row that another transaction holds. Its wait ends early if the row is deleted or moves on.
+    /// `None` if the row has been deleted: the lock is then that of a newer row with its key, and the caller must not keep it.
+    pub(super) fn wait_unless_deleted<T>(
         &self,
-        tree: TreeId,
-        key: &[u8],
-        location: &Location,
-        origin: u32,
-        snapshot: Lsn,
-    ) -> Result<bool> {
+        row: &FollowedRow<'_>,
+        policy: WaitPolicy,
+        request: impl FnOnce(RowWait<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        if self.may_be_missing(row)? && self.is_deleted(row)? {
+            return Ok(None);
+        }
+        let was_deleted = Cell::new(false);
+        let is_still_wanted = || {
+            was_deleted.set(self.is_deleted(row)?);
+            Ok(!was_deleted.get() && (row.is_still_there)())
+        };
+        let outcome = request(RowWait { policy, is_still_wanted: Some(&is_still_wanted) })?;
+        Ok((!was_deleted.get()).then_some(outcome))
+    }
+
+    /// Whether a row is known to have been deleted. This needs no lock.
+    fn is_deleted(&self, row: &FollowedRow<'_>) -> Result<bool> {
+        if *row.location == Location::Unknown {
+            return Ok(false);
+        }
+        // A row that has moved away is missing too, and it may have come back by the time its location is asked for. So both are read
+        // while no row moves.
+        let read = || Ok((row.is_still_there)() && lacks_origin(self.get_latest(row.tree, row.key)?, row.origin));
+        self.engine.moved_rows.while_settled(read).unwrap_or(Ok(false))
+    }
+
+    /// Whether a commit may have taken a row from the key to which it has been followed. Only the newest state can confirm that, because
+    /// a commit that is not visible yet may have brought the row back.
+    fn may_be_missing(&self, row: &FollowedRow<'_>) -> Result<bool> {
+        let FollowedRow { tree, key, location, origin, snapshot, .. } = *row;
         let visible = self.engine.positions.visible();
         match location {
             // Every waiter for a hot row comes here. It reads the visible state, which needs neither the sequencer nor the log.

@@ -5,7 +5,7 @@
 //! and take it again.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Statement, WaitPolicy};
+use alluvium_base::store::{KeyClaim, ProbedLocks, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
@@ -53,12 +53,30 @@ impl TableAccess {
             if awaited_entry.as_ref() == Some(entry) {
                 return Ok(claim);
             }
-            if !statement.wait_for_writer(self.table.tree, self.row_key_of(unique, key, entry)?, wait)? {
+            let row_key = self.row_key_of(unique, key, entry)?;
+            if wait == WaitPolicy::Block {
+                let has_key = || self.has_key(&**statement.transaction(), unique, key, row_key);
+                let has_waited = statement.wait_for_writer_while(self.table.tree, row_key, &has_key)?;
+                awaited_entry = has_waited.then(|| entry.clone());
+            } else if statement.wait_for_writer(self.table.tree, row_key, wait)? {
+                awaited_entry = Some(entry.clone());
+            } else {
                 return Ok(KeyClaim::Busy);
             }
-            awaited_entry = Some(entry.clone());
             statement.interrupt().check()?;
         }
+    }
+
+    /// Whether the row at `row_key` has a unique key in the newest state.
+    pub(in crate::table) fn has_key(
+        &self,
+        transaction: &dyn Transaction,
+        unique: UniqueKey,
+        key: &[u8],
+        row_key: &[u8],
+    ) -> Result<bool> {
+        let Some(value) = transaction.get_latest(self.unique_tree(unique), key)? else { return Ok(false) };
+        Ok(self.row_key_of(unique, key, &value)? == row_key)
     }
 
     /// Locks the row that has a unique key and returns the row's key, or claims the unique key if no row has it.
@@ -87,10 +105,9 @@ impl TableAccess {
             // PostgreSQL searches anew after it has waited for a writer. If it has waited for a mere lock, a change of the row is a conflict.
             let must_keep_key = !statement.options().isolation.is_by_statement()
                 && statement.wait_for_writer(self.table.tree, row_key, WaitPolicy::Skip)?;
+            let has_key = || self.has_key(&**statement.transaction(), unique, key, row_key);
             let still_has_key = statement.keep_locks_if(ProbedLocks::Rows, &mut || {
-                statement.lock_name(self.table.tree, row_key, mode, WaitPolicy::Block)?;
-                let Some(now) = statement.get_latest(tree, key)? else { return Ok(false) };
-                Ok(self.row_key_of(unique, key, &now)? == row_key)
+                Ok(statement.lock_while(self.table.tree, row_key, mode, &has_key)? && has_key()?)
             })?;
             if still_has_key {
                 return Ok(Some(Bytes::copy_from_slice(row_key)));

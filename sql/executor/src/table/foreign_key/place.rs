@@ -7,8 +7,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, ProbedLocks, RowLockMode, Statement, Transaction, WaitPolicy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, LockedRow, ProbedLocks, RowLockMode, Statement, Transaction, WaitPolicy};
 use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
@@ -95,47 +95,39 @@ impl Place<'_> {
             return Ok(false);
         }
         let rows = self.table.tree();
-        let origin_at = |row_key: &[u8]| -> Result<Option<u32>> {
-            transaction.get_latest(rows, row_key)?.map(|row| Ok(version_of(&row)?.origin)).transpose()
-        };
-        // The origin of the row that was waited for. As in PostgreSQL, another row that has taken its key meanwhile does not count.
-        let mut awaited_origin = None;
+        // Only READ COMMITTED follows a row. Under REPEATABLE READ, every change of the row's keys is a conflict.
+        let is_by_statement = transaction.options().isolation.is_by_statement();
+        let wait = if is_by_statement { WaitPolicy::Skip } else { WaitPolicy::Block };
         // Each further round needs a commit that gives the row another primary key, or the key to another row.
         while let Some(entry) = transaction.get_latest(self.tree(), &self.key)? {
             let row_key = self.table.row_key_of(self.unique, &self.key, &entry)?;
-            let mut is_replaced = false;
-            let is_locked = transaction.keep_locks_if(ProbedLocks::Rows, &mut || {
-                let mut is_held = transaction.lock_referenced(rows, row_key, WaitPolicy::Skip)?;
-                if !is_held {
-                    awaited_origin = awaited_origin.or(origin_at(row_key)?);
-                    is_held = self.wait_for_row(transaction, row_key)?;
-                }
-                let Some(now) = transaction.get_latest(self.tree(), &self.key)? else { return Ok(false) };
-                let holder = self.table.row_key_of(self.unique, &self.key, &now)?;
-                is_replaced = awaited_origin.is_some() && origin_at(holder)? != awaited_origin;
-                Ok(is_held && holder == row_key && !is_replaced)
+            let mut is_granted = false;
+            let has_key = transaction.keep_locks_if(ProbedLocks::Rows, &mut || {
+                is_granted = transaction.lock_referenced(rows, row_key, wait)?;
+                Ok(is_granted && self.table.has_key(&**transaction, self.unique, &self.key, row_key)?)
             })?;
-            if is_locked || is_replaced {
-                return Ok(is_locked);
+            if has_key {
+                return Ok(true);
+            }
+            if !is_granted {
+                return transaction.keep_locks_if(ProbedLocks::Rows, &mut || self.wait_for_row(transaction));
             }
             transaction.interrupt().check()?;
         }
         Ok(false)
     }
 
-    /// Waits for the lock of a row that another transaction holds, and returns whether it was granted. 40001 if that one moves the row
-    /// to another partition.
-    fn wait_for_row(&self, transaction: &Arc<dyn Transaction>, row_key: &[u8]) -> Result<bool> {
+    /// Waits for the lock of the row that has the key now, wherever its primary key moves, and returns whether it still has the key. As
+    /// in PostgreSQL, another row that has taken the key meanwhile does not count. 40001 if the row moves to another partition.
+    fn wait_for_row(&self, transaction: &Arc<dyn Transaction>) -> Result<bool> {
         let rows = self.table.tree();
         // Only a snapshot from before the wait can tell a move from a deletion.
-        let may_move = self.table.table().is_partition() && transaction.options().isolation.is_by_statement();
-        let before = may_move.then(|| transaction.begin_query()).transpose()?;
-        let row = before.as_ref().map(|before| before.get(rows, row_key)).transpose()?.flatten();
-        let is_granted = transaction.lock_referenced(rows, row_key, WaitPolicy::Block)?;
-        if let Some((before, row)) = before.as_ref().zip(row) {
-            let mut key = Bytes::copy_from_slice(row_key);
-            before.follow_row(rows, &mut key, version_of(&row)?.origin, RowLockMode::KeyShare, WaitPolicy::Skip)?;
-        }
-        Ok(is_granted)
+        let before = transaction.begin_query()?;
+        let Some(entry) = before.get(self.tree(), &self.key)? else { return Ok(false) };
+        let mut row_key = Bytes::copy_from_slice(self.table.row_key_of(self.unique, &self.key, &entry)?);
+        let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
+        let origin = version_of(&before.get(rows, &row_key)?.ok_or_else(gone)?)?.origin;
+        let locked = before.follow_row(rows, &mut row_key, origin, RowLockMode::KeyShare, WaitPolicy::Block)?;
+        Ok(locked != LockedRow::Deleted && self.table.has_key(&**transaction, self.unique, &self.key, &row_key)?)
     }
 }
