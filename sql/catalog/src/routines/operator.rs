@@ -61,8 +61,6 @@ pub struct Cast {
     pub method: CastMethod,
     /// The least context in which it is applied.
     pub context: CastContext,
-    /// It is greater than that of every older cast of the database. See [`crate::stored::CastHorizon`].
-    pub number: u32,
 }
 
 /// `pg_cast.castmethod`

@@ -1,80 +1,43 @@
-//! [`CastHorizon`]: the user-defined casts that a stored definition may apply.
+//! The user-defined casts of a stored definition.
 //!
-//! The binder derives the conversions of a definition again whenever it loads it. A cast that was created later must not take part in
-//! that, because the owner of a type could then put a function into the definitions of other roles.
+//! The binder derives the conversions of a definition again whenever it loads it. No cast may take part in that except those which the
+//! definition applied when it was made, because the owner of a type could otherwise put a function into the definitions of other roles.
 //!
-//! Casts are numbered in the order of their commits. A definition sees the casts up to the newest one that it applies. That cast cannot
-//! be dropped before the definition is, so every later cast has a greater number. A definition that applies no cast sees none.
+//! These casts are among the dependencies. A loaded statement lists them in its [`Origin`], and a loaded expression in an annotation of
+//! its root. A loaded expression without that annotation applies none.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::VisitorMut;
-use alluvium_syntax::ast::{Expr, Pos};
-use serde::{Deserialize, Serialize};
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{Annotation, Expr, Origin, Pos};
 
-use super::Dependency;
-use crate::temporary::is_temporary_oid;
-use crate::{Cast, Catalog};
+use super::{Definition, Dependency};
+use crate::{Oid, Table};
 
-/// The casts that a definition sees. The lowest bit stands for the temporary casts of the session, and the other bits are the greatest
-/// [`Cast::number`] of a permanent one. The positions of a loaded tree carry it to the binder.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CastHorizon(u32);
+impl Definition {
+    /// The origin of its loaded tree.
+    pub fn origin(&self) -> Origin {
+        Origin::Stored { casts: self.casts().collect() }
+    }
 
-impl CastHorizon {
-    /// The horizon that includes every cast.
-    pub(super) const ALL: Self = Self(Pos::MAX_STORED_TAG);
-
-    /// The horizon of a definition with these dependencies.
-    pub(super) fn of_dependencies(dependencies: &[Dependency], catalog: &Catalog) -> Self {
-        let casts = dependencies.iter().filter_map(|dependency| match dependency {
-            Dependency::Cast(oid) => catalog.cast(*oid),
+    /// The OIDs of the user-defined casts that it applies, ascending.
+    fn casts(&self) -> impl Iterator<Item = Oid> + '_ {
+        self.dependencies.iter().filter_map(|dependency| match dependency {
+            Dependency::Cast(oid) => Some(*oid),
             _ => None,
-        });
-        let mut newest = 0;
-        let mut has_temporary = false;
-        for cast in casts {
-            if is_temporary_oid(cast.oid) {
-                has_temporary = true;
-            } else {
-                newest = newest.max(cast.number);
-            }
-        }
-        Self(newest << 1 | u32::from(has_temporary))
+        })
     }
 
-    /// The horizon of the definition that a node was loaded from. `None` for any other node.
-    #[inline]
-    pub fn of_node(pos: Pos) -> Option<Self> {
-        pos.stored_tag().map(Self)
+    /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
+    pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
+        self.expression_with_casts(table, [])
     }
 
-    /// Whether the definition may apply a cast.
-    pub fn includes(self, cast: &Cast) -> bool {
-        if is_temporary_oid(cast.oid) { self.0 & 1 == 1 } else { cast.number <= self.0 >> 1 }
-    }
-
-    /// The position of the definition's nodes.
-    pub(super) fn position(self) -> Pos {
-        Pos::stored(self.0)
+    /// The same, for binding it anew with `further` casts. Only the owner of its table may ask for that, by changing a column's type.
+    pub fn expression_with_casts(&self, table: Option<&Table>, further: impl IntoIterator<Item = Oid>) -> Result<Expr> {
+        Ok(with_casts(self.named_expression(table, false)?, self.casts().chain(further).collect()))
     }
 }
 
-/// Gives each expression of a loaded tree the horizon.
-impl VisitorMut for CastHorizon {
-    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        expr.pos = self.position();
-        Ok(())
-    }
-}
-
-impl Catalog {
-    /// The [`Cast::number`] of a new cast. The caller must keep others from creating casts until it commits. 54000 if there is no number left.
-    pub fn next_cast_number(&self) -> Result<u32> {
-        let newest = self.casts().filter(|cast| !is_temporary_oid(cast.oid)).map(|cast| cast.number).max().unwrap_or(0);
-        if newest >= Pos::MAX_STORED_TAG >> 1 {
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many casts have been created")
-                .with_hint("Drop all casts, and create them again."));
-        }
-        Ok(newest + 1)
-    }
+/// Lists the casts of a loaded expression at its root.
+pub(super) fn with_casts(expr: Expr, casts: Vec<Oid>) -> Expr {
+    if casts.is_empty() { expr } else { Expr { pos: Pos::STORED, ..expr.annotated(Annotation::Casts(casts)) } }
 }

@@ -3,11 +3,11 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    Alias, ColumnRef, Expr, FromItem, Ident, Pos, QualifiedName, Query, QueryBody, RelationRef, Select,
+    Alias, ColumnRef, Expr, FromItem, Ident, Origin, Pos, QualifiedName, Query, QueryBody, RelationRef, Select,
 };
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 
-use super::Definition;
+use super::{Definition, casts};
 use crate::Catalog;
 
 /// The query that stores a condition. It reads one row of the relation for each alias, or else one under the relation's name.
@@ -41,6 +41,10 @@ impl Condition {
             && let Select { from, filter: Some(expr), .. } = *select
             && let Some(FromItem::Relation { relation, alias, .. }) = from.into_iter().next()
         {
+            let expr = match query.origin {
+                Origin::Stored { casts } => casts::with_casts(expr, casts),
+                Origin::Written => expr,
+            };
             let relation = relation.name.name;
             return Ok(Self { expr, alias: alias.map_or_else(|| relation.clone(), |alias| alias.name.name), relation });
         }

@@ -10,7 +10,7 @@
 //! | column of a relation | the alias of its entry, the relation's OID and the column's position |
 //! | `*` | the columns that it stood for |
 //! | USING, NATURAL | ON with the equalities, annotated with the names |
-//! | implicit cast | an annotation, for display only; a [`CastHorizon`] keeps later casts out |
+//! | implicit cast | an annotation, for display only; a user-defined one is a dependency, and the binder sees no other |
 //! | `ROW(…)` of a named type; a function of one WITH ORDINALITY | annotated with the type, so that it can follow its attributes |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
 //! | user-defined type, function, operator or collation | its OID |
@@ -43,7 +43,6 @@ use alluvium_syntax::ast::{
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::functions::extensions::{extension_of_function, extension_of_type, extension_with_namesake};
 use alluvium_types::{DataType, Datum};
-pub use casts::CastHorizon;
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
 use format::EncodedTree;
@@ -61,8 +60,6 @@ pub struct Definition {
     /// Sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dependencies: Vec<Dependency>,
-    #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
-    casts: CastHorizon,
     /// The tree is as a client wrote it. Such a definition exists only while a statement builds a table.
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     unbound: bool,
@@ -147,15 +144,13 @@ impl Definition {
         let mut dependencies = identities.found;
         dependencies.sort_unstable();
         dependencies.dedup();
-        let casts = CastHorizon::of_dependencies(&dependencies, catalog);
-        Ok(Self { tree: encoded, dependencies, casts, unbound: false })
+        Ok(Self { tree: encoded, dependencies, unbound: false })
     }
 
     /// An expression that cannot be bound yet, because its table is incomplete. It is a client's, or was loaded from another table.
     pub fn pending(expr: &Expr) -> Result<Self> {
         let tree = EncodedTree::new(&Tree::Expression(expr.clone()))?;
-        let casts = CastHorizon::of_node(expr.pos).unwrap_or_default();
-        Ok(Self { tree, dependencies: Vec::new(), casts, unbound: !expr.pos.is_stored() })
+        Ok(Self { tree, dependencies: Vec::new(), unbound: !expr.pos.is_stored() })
     }
 
     /// The default of a serial column.
@@ -210,16 +205,6 @@ impl Definition {
         self.dependencies.contains(&Dependency::OwnColumn(column))
     }
 
-    /// The expression, with the current names of the columns of its table. Defaults and the checks of domains need none.
-    pub fn expression(&self, table: Option<&Table>) -> Result<Expr> {
-        self.named_expression(table, false)
-    }
-
-    /// The same, for binding it anew with every cast that exists now. Only the owner of its table may ask for that, by changing a column's type.
-    pub fn expression_with_new_casts(&self, table: Option<&Table>) -> Result<Expr> {
-        Self { casts: CastHorizon::ALL, ..self.clone() }.expression(table)
-    }
-
     fn named_expression(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
         let mut expr = self.stored_expression()?;
         if !self.is_bound() {
@@ -230,7 +215,6 @@ impl Definition {
         if let Some(table) = table {
             names::of_expression(&mut expr, table)?;
         }
-        self.mark_expressions(&mut expr)?;
         Ok(expr)
     }
 
@@ -244,20 +228,12 @@ impl Definition {
         let mut statement = self.stored_statement()?;
         statement.walk_mut(&mut annotations::RemoveAnnotations { shows_casts: false })?;
         names::of_query(&mut statement, catalog, None)?;
-        self.mark_expressions(&mut statement)?;
-        // The root has the horizon too, for the conversions outside of expressions: those of UNION, and of written values.
         if let Dml::Query(query) = &mut statement {
-            query.pos = self.casts.position();
+            query.origin = self.origin();
         } else if let Some((target, ..)) = statement.written_mut() {
-            target.relation.name.pos = self.casts.position();
+            target.origin = self.origin();
         }
         Ok(statement)
-    }
-
-    /// Puts the horizon of casts into the expressions of a loaded tree. Decoding has given them the empty one.
-    fn mark_expressions(&self, tree: &mut dyn Walk) -> Result<()> {
-        let mut horizon = self.casts;
-        if horizon == CastHorizon::default() { Ok(()) } else { tree.walk_mut(&mut horizon) }
     }
 
     fn stored_expression(&self) -> Result<Expr> {

@@ -68,12 +68,11 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
         Some(false) => CastContext::Assignment,
         Some(true) => CastContext::Implicit,
     };
-    let cast = Cast { oid: 0, source, target, method, context, number: 0 };
+    let cast = Cast { oid: 0, source, target, method, context };
     // A cast has no schema. It is temporary if an object that it uses is, and those have the highest OIDs.
     let newest_used = cast.edges().iter().filter_map(|(_, dependency)| dependency.object()).max().unwrap_or(0);
-    // One transaction at a time creates permanent casts, so that their numbers have the order of their commits.
     let space = if is_temporary_oid(newest_used) { newest_used } else { alluvium_catalog::PG_CATALOG_OID };
-    work.lock_name(space, "::")?;
+    work.lock_name(space, &format!("{}::{}", source.declared_oid(), target.declared_oid()))?;
     // Conversions through text are implied, and have no entry.
     let is_string = |of: DataType| of.category() == Category::String;
     let is_builtin = source.custom == 0
@@ -88,8 +87,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
         ));
     }
     let oid = work.allocate_oid_in(newest_used)?;
-    let number = work.catalog.next_cast_number()?;
-    work.put(Object::Cast(Cast { oid, number, ..cast }))
+    work.put(Object::Cast(Cast { oid, ..cast }))
 }
 
 /// The checks of a cast WITHOUT FUNCTION. Its result in PostgreSQL depends on the stored forms there, so it is 0A000 unless both are text.

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Oid, Table};
+use alluvium_syntax::ast::Expr;
 use alluvium_types::cast::CastContext;
 
 use super::alter_table::table_of;
@@ -33,7 +34,11 @@ impl Rechecks {
 impl DdlTransaction<'_> {
     /// Binds an expression again that reads a column with a new type. Its conversions are derived anew, as in PostgreSQL.
     pub(crate) fn retyped_definition(&mut self, definition: &Definition, table: &Table) -> Result<Definition> {
-        self.define_over(&definition.expression_with_new_casts(Some(table))?, table, None)
+        self.define_over(&self.with_all_casts(definition, table)?, table, None)
+    }
+
+    fn with_all_casts(&self, definition: &Definition, table: &Table) -> Result<Expr> {
+        definition.expression_with_casts(Some(table), self.catalog.casts().map(|cast| cast.oid))
     }
 
     /// Lets the checks on a column with a new type, and its default or generation expression, apply the user-defined casts that they now need.
@@ -61,9 +66,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// A default or a generation expression with the user-defined cast to its column's new type, if there is one.
-    ///
-    /// The expression itself must keep its meaning, so it is 0A000 if it would apply any other new cast.
+    /// A default or a generation expression with the user-defined cast to its column's new type, if there is one. It gets no other new cast.
     fn converted_for_column(&mut self, old: &Definition, table: &Table, at: usize) -> Result<Definition> {
         let column = &table.columns[at];
         let from = self.bind(&old.expression(Some(table))?, Some(table), None)?.data_type();
@@ -74,14 +77,7 @@ impl DdlTransaction<'_> {
         let Some(needed) = cast.filter(|cast| cast.context <= CastContext::Assignment).map(|cast| cast.oid) else {
             return Ok(old.clone());
         };
-        let converted = self.define_over(&old.expression_with_new_casts(Some(table))?, table, Some(to))?;
-        let is_other_cast = |on: &Dependency| matches!(on, Dependency::Cast(oid) if *oid != needed);
-        if converted.dependencies().iter().any(|on| is_other_cast(on) && !old.dependencies().contains(on)) {
-            let what =
-                format!("converting the expression of column \"{}\", which a later cast would change,", column.name);
-            return Err(SqlError::unsupported(what).with_hint("Drop the expression, and set it again afterwards."));
-        }
-        Ok(converted)
+        self.define_over(&old.expression_with_casts(Some(table), [needed])?, table, Some(to))
     }
 
     /// The constraints on a column that gets new values, with the tables of its foreign keys locked.

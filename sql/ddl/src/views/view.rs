@@ -190,7 +190,7 @@ impl DdlTransaction<'_> {
         if !is_checked {
             return Ok(());
         }
-        let target = WriteTarget { relation: RelationRef { name, only: false }, alias: None };
+        let target = WriteTarget::new(RelationRef { name, only: false }, None);
         let delete = Delete { with: None, target, using: Vec::new(), filter: None, returning: Default::default() };
         match self.describe_query(&Dml::Delete(Box::new(delete))) {
             Err(error) if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {

@@ -11,6 +11,7 @@ mod collation;
 mod definition;
 pub(crate) mod expressions;
 mod names;
+mod origin;
 pub(crate) mod queries;
 mod row_security;
 mod variables;
@@ -20,9 +21,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::stored::CastHorizon;
 use alluvium_catalog::{Access, Oid, Table};
-use alluvium_syntax::ast::{Dml, Pos};
+use alluvium_syntax::ast::{Dml, Origin, Pos};
 use alluvium_types::{DataType, RowType};
 pub(crate) use calls::resolve::{equal_operator, fetched_rows};
 pub use calls::routine_call::{procedure_query, scalar_function};
@@ -208,10 +208,8 @@ pub struct Binder<'c> {
     has_source: bool,
     /// Whether the next WITH is the statement's own, which alone may modify data.
     at_top_level: bool,
-    /// Whether the current expression is part of a definition from the catalog, in which built-in functions come first.
-    in_stored: bool,
-    /// The user-defined casts that the current part of a stored definition sees. A client's text sees all.
-    cast_horizon: Option<CastHorizon>,
+    /// The source of the current node. Only the functions of [`origin`] change it.
+    origin: Origin,
     /// The user-defined operators that the current expression of a stored definition applies without naming them.
     implied_operators: Vec<Oid>,
     written_strings: WrittenStrings,
@@ -245,8 +243,7 @@ impl<'c> Binder<'c> {
             markers: Vec::new(),
             has_source: !context.source.is_empty(),
             at_top_level: false,
-            in_stored: false,
-            cast_horizon: None,
+            origin: Origin::Written,
             implied_operators: Vec::new(),
             written_strings: WrittenStrings::default(),
             recorder: None,
@@ -271,8 +268,8 @@ impl<'c> Binder<'c> {
     }
 
     fn dml(&mut self, statement: &Dml, parent: Option<&names::Scope<'_>>) -> Result<Query> {
-        let root = statement.target_and_sources().map_or(Pos::NONE, |(target, _)| target.relation.name.pos);
-        self.with_casts_of(root, |binder| match statement {
+        let origin = statement.target_and_sources().map_or(&Origin::Written, |(target, _)| &target.origin);
+        self.in_statement(origin, |binder| match statement {
             Dml::Query(query) => binder.query(query, parent, true),
             Dml::Insert(insert) => binder.with_ctes(&insert.with, parent, |binder| binder.insert(insert, parent)),
             Dml::Update(update) => binder.with_ctes(&update.with, parent, |binder| binder.update(update, parent)),
@@ -322,14 +319,6 @@ impl<'c> Binder<'c> {
     /// Adds the position of a piece of text to an error that has none.
     fn place(&self, error: SqlError, pos: Pos) -> SqlError {
         if self.has_source { pos.mark(error, self.context.source) } else { error }
-    }
-
-    /// Binds another stored definition. It is not recorded, and its errors have no position in the statement.
-    fn in_definition<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let (recorder, has_source) = (self.recorder.take(), std::mem::replace(&mut self.has_source, false));
-        let bound = bind(self);
-        (self.recorder, self.has_source) = (recorder, has_source);
-        bound
     }
 
     /// Runs a step one level deeper.

@@ -232,15 +232,14 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
         let ctes = std::mem::take(&mut self.ctes);
-        let has_source = std::mem::replace(&mut self.has_source, false);
         let uses = self.uses.len();
         let caller = self.accesses.enter_definition(subject.owner);
         self.policies.expanding.push(scan.table.oid);
-        let bound = self.policy_expression(&expr, scan, alias, None);
+        let bound = self.in_definition(stored, |binder| binder.policy_expression(&expr, scan, alias, None));
         self.policies.expanding.pop();
         self.accesses.leave_view(caller);
         self.uses.truncate(uses);
-        (self.has_source, self.ctes) = (has_source, ctes);
+        self.ctes = ctes;
         bound
     }
 

@@ -48,4 +48,19 @@ pub enum Annotation {
     Operators(Vec<u32>),
     /// The expression is the call of a procedure by CALL.
     ProcedureCall,
+    /// The expression is the root of a loaded definition that applies the user-defined casts with these OIDs. See [`Origin`].
+    Casts(Vec<u32>),
+}
+
+/// The source of a statement. It decides what the binder may find for the operators and conversions that the statement implies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// The statement was written by a client, or is a part of another statement and has the origin of that one.
+    #[default]
+    Written,
+    /// The statement was loaded from the catalog. Objects that were created after it must not become a part of it.
+    Stored {
+        /// The OIDs of the user-defined casts that it applies. No other cast exists for it.
+        casts: Vec<u32>,
+    },
 }

@@ -1,6 +1,6 @@
 //! INSERT, UPDATE, DELETE and MERGE.
 
-use super::{CollationName, Expr, FromItem, Ident, Pos, QualifiedName, Query, RelationRef, Step, Target, With};
+use super::{CollationName, Expr, FromItem, Ident, Origin, Pos, QualifiedName, Query, RelationRef, Step, Target, With};
 
 /// A statement that is bound and planned. It may be prepared, explained, copied out, or stand in WITH.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +20,15 @@ pub struct WriteTarget {
     pub relation: RelationRef,
     /// `AS alias`.
     pub alias: Option<Ident>,
+    /// The source of the statement.
+    pub origin: Origin,
+}
+
+impl WriteTarget {
+    /// The target of a statement that a client wrote.
+    pub fn new(relation: RelationRef, alias: Option<Ident>) -> Self {
+        Self { relation, alias, origin: Origin::Written }
+    }
 }
 
 /// A column that is written, or a part of it: `a`, `a[1]`, `a.field`.

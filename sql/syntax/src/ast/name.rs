@@ -17,25 +17,10 @@ impl Pos {
     /// The position of the expressions of a definition that was loaded from the catalog.
     pub const STORED: Pos = Pos(u32::MAX - 1);
 
-    /// The greatest argument of [`Pos::stored`].
-    pub const MAX_STORED_TAG: u32 = (1 << 30) - 1;
-
-    /// The position of a loaded node, with a number that has a meaning for the catalog. That of [`Pos::STORED`] is 0.
-    pub fn stored(tag: u32) -> Self {
-        assert!(tag <= Self::MAX_STORED_TAG, "the tag {tag} would be taken for an offset");
-        Self(Self::STORED.0 - tag)
-    }
-
-    /// The argument of [`Pos::stored`], if the node was loaded from the catalog.
-    #[inline]
-    pub fn stored_tag(self) -> Option<u32> {
-        Self::STORED.0.checked_sub(self.0).filter(|tag| *tag <= Self::MAX_STORED_TAG)
-    }
-
     /// Whether the node was loaded from the catalog.
     #[inline]
     pub fn is_stored(self) -> bool {
-        self.stored_tag().is_some()
+        self.0 == Self::STORED.0
     }
 
     /// The position at a byte offset.
@@ -50,7 +35,7 @@ impl Pos {
 
     /// The byte offset, unless this is [`Pos::NONE`] or the node was loaded from the catalog.
     pub fn offset(self) -> Option<usize> {
-        (self.0 < Self::STORED.0 - Self::MAX_STORED_TAG).then_some(self.0 as usize)
+        (self.0 < Self::STORED.0).then_some(self.0 as usize)
     }
 
     /// The 1-based character position in `source`, as an ErrorResponse has it.

@@ -1,6 +1,6 @@
 //! Queries: SELECT, VALUES, set operations and WITH.
 
-use super::{Dml, Expr, FromItem, Ident, OperatorName, Pos, QualifiedName, Window};
+use super::{Dml, Expr, FromItem, Ident, OperatorName, Origin, Pos, QualifiedName, Window};
 
 /// A query with the clauses that apply to its whole result. Clauses after a query in parentheses join those inside.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,13 +21,25 @@ pub struct Query {
     pub locking: Vec<Locking>,
     /// Position of the body's first keyword.
     pub pos: Pos,
+    /// The source of the query.
+    pub origin: Origin,
 }
 
 impl Query {
     /// A query without clauses.
     pub fn new(body: QueryBody, pos: Pos) -> Self {
         let (order_by, locking) = (Vec::new(), Vec::new());
-        Self { with: None, body, order_by, limit: None, with_ties: false, offset: None, locking, pos }
+        Self {
+            with: None,
+            body,
+            order_by,
+            limit: None,
+            with_ties: false,
+            offset: None,
+            locking,
+            pos,
+            origin: Origin::Written,
+        }
     }
 
     /// Whether the query is its body and nothing else.

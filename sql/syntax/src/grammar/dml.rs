@@ -37,7 +37,7 @@ impl Parser<'_> {
     fn insert(&mut self, with: Option<With>) -> Result<Box<Insert>> {
         self.expect([Kw::Insert, Kw::Into])?;
         let relation = RelationRef { name: self.qualified_name()?, only: false };
-        let target = WriteTarget { relation, alias: self.after(Kw::As, Self::ident)? };
+        let target = WriteTarget::new(relation, self.after(Kw::As, Self::ident)?);
         let (columns, overriding) = self.insert_columns()?;
         let source = if self.default_values(&columns, overriding)? { None } else { Some(self.query()?) };
         let on_conflict = self.conflict_clause()?;
@@ -152,7 +152,7 @@ impl Parser<'_> {
     fn write_target(&mut self) -> Result<WriteTarget> {
         let relation = self.relation_ref()?;
         let has_alias = self.eat(Kw::As) || self.at_ident() && !self.at(Kw::Set);
-        Ok(WriteTarget { relation, alias: if has_alias { Some(self.ident()?) } else { None } })
+        Ok(WriteTarget::new(relation, if has_alias { Some(self.ident()?) } else { None }))
     }
 
     /// `[WHERE condition | WHERE CURRENT OF cursor]`.

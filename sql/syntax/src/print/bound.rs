@@ -32,6 +32,7 @@ impl Print for Annotation {
             Self::AttributesOf(oid) => out.text("attributes of ").number(oid),
             Self::Using(columns) => out.text("using ").parenthesized(columns),
             Self::Operators(oids) => out.text("operators ").separated(", ", oids, |out, oid| _ = out.number(oid)),
+            Self::Casts(oids) => out.text("casts ").separated(", ", oids, |out, oid| _ = out.number(oid)),
             Self::ProcedureCall => out.text("procedure"),
         };
     }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::stack;
 use alluvium_storage::varint::{Input, put_bytes, put_varint};
-use alluvium_syntax::ast::{Dml, Expr, Pos};
+use alluvium_syntax::ast::{Dml, Expr, Origin, Pos};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::persistence::datum_codec::{decode_bytes, encode_bytes};
@@ -165,6 +165,17 @@ impl Node for Pos {
 
     fn read(_: &mut Input<'_>) -> Result<Self> {
         Ok(Pos::NONE)
+    }
+}
+
+/// The origin takes no bytes: a definition derives it from its dependencies, and gives it to the root of the loaded tree.
+impl Node for Origin {
+    fn write(&self, _: &mut Vec<u8>) -> Result<()> {
+        Ok(())
+    }
+
+    fn read(_: &mut Input<'_>) -> Result<Self> {
+        Ok(Origin::Written)
     }
 }
 

@@ -78,7 +78,7 @@ records! {
 choices! {
     Tree { 1 Expression(expr), 2 Statement(statement), }
     Identity { 1 Object(oid), 2 Extension(name), 3 Entry(number), 4 Column { relation, position }, 5 Field(position), }
-    Annotation { 1 ImplicitCast(to), 2 AttributesOf(oid), 3 Using(columns), 4 Operators(oids), 5 ProcedureCall, }
+    Annotation { 1 ImplicitCast(to), 2 AttributesOf(oid), 3 Using(columns), 4 Operators(oids), 5 ProcedureCall, 6 Casts(oids), }
     IntervalField { 1 Year, 2 Month, 3 Day, 4 Hour, 5 Minute, 6 Second, }
 }
 
@@ -174,7 +174,7 @@ choices! {
 
 // Queries.
 records! {
-    Query { with, body, order_by, limit, with_ties, offset, locking, pos };
+    Query { with, body, order_by, limit, with_ties, offset, locking, pos, origin };
     Select { distinct, targets, into, from, filter, group_by, group_distinct, having, windows };
     Target { expr, alias };
     SelectInto { name, persistence };
@@ -210,7 +210,7 @@ choices! {
 
 // Data changes.
 records! {
-    WriteTarget { relation, alias };
+    WriteTarget { relation, alias, origin };
     ColumnTarget { column, steps };
     Returning { old, new, targets };
     Insert { with, target, columns, overriding, source, on_conflict, returning };

@@ -241,7 +241,7 @@ impl Binder<'_> {
     /// The type whose name a call of one argument may be a cast to.
     fn type_of_call(&self, name: &str) -> Option<DataType> {
         let exists = |found: &DataType| self.context.catalog.schema_of_builtin(found.extension()).is_some();
-        DataType::from_name(name).ok().filter(|found| found.modifier < 0 && (self.in_stored || exists(found)))
+        DataType::from_name(name).ok().filter(|found| found.modifier < 0 && (self.in_stored() || exists(found)))
     }
 
     /// The column of a set-returning call. A key of ORDER BY or GROUP BY means an equal call of the select list.

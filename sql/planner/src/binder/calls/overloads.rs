@@ -46,8 +46,8 @@ impl<'c> Binder<'c> {
     where
         'c: 'n,
     {
-        if self.in_stored && name.schema() == Some("pg_catalog") {
-            return Overloads::builtin(&name.name).naming(&self.context.eval);
+        if self.in_stored() && name.schema() == Some("pg_catalog") {
+            return Overloads::builtin(&name.name).naming(&self.context.eval).casting(self.implicit_casts());
         }
         self.context
             .catalog
@@ -59,7 +59,7 @@ impl<'c> Binder<'c> {
     /// The operator of a written name. Requires the right to use the schema of `OPERATOR(schema.op)`.
     pub(crate) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
         let is_named = name.0.schema().is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
-        if is_named && !self.in_stored {
+        if is_named && !self.in_stored() {
             self.look_into_schema_of(&name.0)?;
         }
         Ok(name.into())
@@ -81,7 +81,7 @@ impl<'c> Binder<'c> {
         self.note_call(&resolved.function);
         self.record_operator(pos, resolved.function.as_routine().and_then(|routine| routine.operator));
         if let Some(extension) = resolved.function.extension() {
-            if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {
+            if !self.in_stored() && self.context.catalog.extension_schema(extension).is_none() {
                 return Overloads::new(symbol).naming(&self.context.eval).operator(left, right);
             }
             self.record_extension(pos, extension);
@@ -110,7 +110,7 @@ impl<'c> Binder<'c> {
         let (declared, given) = (&chosen.function.as_routine()?.args, || left.into_iter().chain([right]));
         let is_other_domain =
             |(own, given): (&DataType, DataType)| own.is_domain() && own.custom != given.custom && !given.is_unknown();
-        if self.in_stored || !declared.iter().zip(given()).any(is_other_domain) {
+        if self.in_stored() || !declared.iter().zip(given()).any(is_other_domain) {
             return None;
         }
         let found = Overloads::builtin(symbol).operator(left, right).ok()?;
@@ -129,7 +129,7 @@ impl<'c> Binder<'c> {
         let context = self.context;
         let overloads = match oid {
             Some(oid) => self.stored_catalog().operators_of(&[oid], symbol),
-            None if !self.in_stored => context.catalog.operator_overloads(schema, symbol, context.search_path),
+            None if !self.in_stored() => context.catalog.operator_overloads(schema, symbol, context.search_path),
             None if self.implied_operators.is_empty() || schema == Some("pg_catalog") => Overloads::builtin(symbol),
             None => {
                 // They come first, because they were chosen over any built-in operator with the same operands.

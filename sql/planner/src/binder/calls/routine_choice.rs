@@ -251,11 +251,14 @@ impl<'c> Binder<'c> {
         let expr = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let value = self.in_definition(|binder| binder.expr(&expr, &scope))?;
-        if data_type.base.is_polymorphic() {
-            return Ok(value);
-        }
-        self.with_casts_of(expr.pos, |binder| binder.coerce(value, data_type, Context::Assignment))
+        self.in_definition(default, |binder| {
+            let value = binder.expr(&expr, &scope)?;
+            if data_type.base.is_polymorphic() {
+                Ok(value)
+            } else {
+                binder.coerce(value, data_type, Context::Assignment)
+            }
+        })
     }
 
     /// 42809 unless the chosen routine is of a kind that the call can have.

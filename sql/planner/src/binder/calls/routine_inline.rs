@@ -4,7 +4,7 @@
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::security::acl::PUBLIC_ROLE;
 use alluvium_catalog::{Dependent, Function, Language};
-use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement};
+use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, Origin, QueryBody, Select, Statement};
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::DataType;
 use alluvium_types::cast::CastContext as Context;
@@ -47,7 +47,7 @@ fn only_expression(query: &ast::Query) -> Option<&Expr> {
     let QueryBody::Select(select) = &query.body else { return None };
     let bare = Select { targets: select.targets.clone(), ..Select::default() };
     let [target] = select.targets.as_slice() else { return None };
-    let is_bare = *query == ast::Query::new(QueryBody::Select(Box::new(bare)), ast::Pos::NONE);
+    let is_bare = query.is_bare() && **select == bare;
     (is_bare && target.expr.walk(&mut NoSubquery).is_ok()).then_some(&target.expr)
 }
 
@@ -107,7 +107,7 @@ impl Binder<'_> {
         let ids: Vec<ColumnId> = routine.args.iter().map(|arg| binder.columns.add(*arg, "argument")).collect();
         let stand_ins: Vec<Scalar> = ids.iter().map(|id| binder.columns.scalar(*id)).collect();
         let body = binder.in_body(function, stand_ins.into_iter(), |binder, scope| {
-            let value = binder.expr(expr, scope)?;
+            let value = binder.in_statement(&query.origin, |binder| binder.expr(expr, scope))?;
             binder.as_result(value, routine.result)
         });
         body.is_some_and(|body| is_immutable(&body) && (!function.strict || is_strict(&body)))
@@ -154,24 +154,22 @@ impl Binder<'_> {
     ) -> Option<T> {
         let (namespace, level) = (Namespace::of_arguments(function, args), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
-        let outside = (self.has_source, self.in_stored, self.at_top_level, std::mem::take(&mut self.ctes));
-        (self.has_source, self.in_stored, self.at_top_level) = (false, false, false);
+        let outside = (self.has_source, self.at_top_level, std::mem::take(&mut self.ctes));
+        (self.has_source, self.at_top_level) = (false, false);
         self.inlining.calls_left -= 1;
         self.inlining.functions.push(function.oid);
         // The names in a body that is a string are resolved now, also where a stored definition calls it.
         let was_stored = function.body.is_none().then(|| self.accesses.replace_stored(false));
-        let casts_outside = self.cast_horizon.take();
-        let bound = bind(self, &scope);
-        self.cast_horizon = casts_outside;
+        let bound = self.with_origin(Origin::Written, |binder| bind(binder, &scope));
         if let Some(was_stored) = was_stored {
             self.accesses.replace_stored(was_stored);
         }
         self.inlining.functions.pop();
-        (self.has_source, self.in_stored, self.at_top_level, self.ctes) = outside;
+        (self.has_source, self.at_top_level, self.ctes) = outside;
         bound.ok()
     }
 
-    /// A value of a body as one of the declared type.
+    /// A value of a body as one of the declared type. As in PostgreSQL, this conversion is not a part of a bound body, and sees all casts.
     fn as_result(&mut self, value: Scalar, to: DataType) -> Result<Scalar> {
         let value = self.settle(value)?;
         let value = self.coerce(value, to, Context::Assignment)?;
@@ -196,7 +194,7 @@ impl Binder<'_> {
             routine.args.iter().map(|data_type| self.columns.add(*data_type, "argument")).collect();
         let stand_ins: Vec<Scalar> = ids.iter().map(|id| self.columns.scalar(*id)).collect();
         let mut body = self.in_body(function, stand_ins.into_iter(), |binder, scope| {
-            let value = binder.expr(expr, scope)?;
+            let value = binder.in_statement(&query.origin, |binder| binder.expr(expr, scope))?;
             binder.as_result(value, routine.result)
         })?;
         if self.may_pass_collation(routine.args.iter().copied().chain([routine.result])) {

@@ -69,7 +69,7 @@ impl Binder<'_> {
         if !is_collatable(data_type) && !data_type.is_unknown() {
             return Err(self.place(not_collatable(data_type, &self.context.eval), name.0.pos));
         }
-        if !self.in_stored && self.context.catalog.database_oid() != 0 {
+        if !self.in_stored() && self.context.catalog.database_oid() != 0 {
             self.look_into_schema_of(&name.0)?;
         }
         let oid = self.collation_named(name)?;
@@ -80,7 +80,7 @@ impl Binder<'_> {
     pub(super) fn collation_named(&self, CollationName(name): &CollationName) -> Result<Oid> {
         let catalog = catalog_of(self.context);
         let built_in = catalog.collation_in(PG_CATALOG_OID, &name.name).filter(|_| name.schema().is_none());
-        let found = match built_in.filter(|_| self.in_stored) {
+        let found = match built_in.filter(|_| self.in_stored()) {
             Some(found) => found,
             None => catalog
                 .require_collation(name, self.context.search_path)

@@ -139,7 +139,7 @@ impl Binder<'_> {
     /// Decides whether the explicit form of an expression means the same, and is small enough.
     fn explicit_form_of(&mut self, expr: &Expr, number: usize, scope: &Scope<'_>) -> Result<Option<WriteOut>> {
         // In a tree that was loaded, a written operator without an identity is a built-in one.
-        let has_form = !self.in_stored && self.recorder.as_ref().is_some_and(|own| !own.compares_expanded_rows(expr));
+        let has_form = !self.in_stored() && self.recorder.as_ref().is_some_and(|own| !own.compares_expanded_rows(expr));
         let Some((operands, copies)) = repeated(expr).filter(|_| has_form) else { return Ok(None) };
         let bytes: usize = operands.iter().map(|operand| operand.to_sql().len()).sum();
         if bytes.saturating_mul(copies) > MAX_COPIED_BYTES {

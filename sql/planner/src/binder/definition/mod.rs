@@ -15,9 +15,9 @@ mod row_values;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::stored::{CastHorizon, Definition, Tree, condition_query};
+use alluvium_catalog::stored::{Definition, Tree, condition_query};
 use alluvium_catalog::{Function, Oid, Table};
-use alluvium_syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
+use alluvium_syntax::ast::{self, Expr, ExprKind, FromItem, Origin, Pos, Step};
 use alluvium_syntax::{VisitorMut, Walk};
 use alluvium_types::DataType;
 pub(super) use recorder::{EntryId, Recorder};
@@ -92,16 +92,16 @@ impl Definer {
         context: &PlanContext<'_>,
         bind: impl Fn(&mut Binder<'_>, &T) -> Result<()>,
     ) -> Result<Definition> {
+        let origin = prepare::take_origin(&mut written)?;
         written.walk_mut(&mut prepare::RepeatConstants)?;
         // Each further round has fewer joins with an alias, or fewer implied operators.
         loop {
-            let (mut tree, mut numbering) = (written.clone(), Numbering::default());
-            tree.walk_mut(&mut numbering)?;
+            let mut tree = written.clone();
+            tree.walk_mut(&mut Numbering::default())?;
             let mut binder = Binder::new(context).without_policies();
-            (binder.has_source, binder.in_stored) = (false, numbering.cast_horizon.is_some());
-            binder.cast_horizon = numbering.cast_horizon;
+            binder.has_source = false;
             binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
-            let bound = bind(&mut binder, &tree);
+            let bound = binder.with_origin(origin.clone(), |binder| bind(binder, &tree));
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
             if let Some(node) = binder.recorder.as_ref().and_then(|recorder| recorder.operators.to_write_out) {
                 implied_operators::write_out(node, &tree, &mut written)?;
@@ -113,8 +113,7 @@ impl Definer {
                 if joins.found {
                     continue;
                 }
-                let is_stored = numbering.cast_horizon.is_some();
-                return Err(if is_stored { error } else { located(error, &written, context, bind) });
+                return Err(if origin == Origin::Written { located(error, &written, context, bind) } else { error });
             }
             if binder.parameters.len() > context.parameter_hints.len() {
                 let message = format!("there is no parameter ${}", binder.parameters.len());
@@ -172,8 +171,6 @@ fn entry_number(mut item: &FromItem) -> Option<usize> {
 #[derive(Default)]
 struct Numbering {
     last: u32,
-    /// Present if the tree was loaded from the catalog, as for CREATE TABLE LIKE.
-    cast_horizon: Option<CastHorizon>,
 }
 
 impl Numbering {
@@ -208,7 +205,6 @@ impl VisitorMut for Numbering {
     }
 
     fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.cast_horizon = self.cast_horizon.or(CastHorizon::of_node(expr.pos));
         expr.pos = self.next();
         if let ExprKind::Indirection { steps, .. } = &mut expr.kind {
             for step in steps {

@@ -1,13 +1,35 @@
 //! Replacement of forms that have no stored form by equivalent ones, before a definition is bound.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::stored::entries;
-use alluvium_syntax::VisitorMut;
+use alluvium_catalog::stored::{annotations, entries};
 use alluvium_syntax::ast::{
-    ColumnRef, Expr, ExprKind, FromItem, Literal, OperatorName, Pos, QualifiedName, Query, QueryBody, Select, Target,
+    Annotation, ColumnRef, Expr, ExprKind, FromItem, Literal, OperatorName, Origin, Pos, QualifiedName, Query,
+    QueryBody, Select, Target,
 };
+use alluvium_syntax::{VisitorMut, Walk};
 
 use super::casts::reads_column;
+
+/// The origin of a tree, which was loaded from the catalog if it is a copy as for CREATE TABLE LIKE. Removes the list of its casts.
+pub(super) fn take_origin(tree: &mut dyn Walk) -> Result<Origin> {
+    struct Found(Origin);
+    impl VisitorMut for Found {
+        fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let ExprKind::Annotated { annotation, operand } = &mut expr.kind
+                && let Annotation::Casts(casts) = &mut **annotation
+            {
+                self.0 = Origin::Stored { casts: std::mem::take(casts) };
+                *expr = annotations::take(operand);
+            } else if expr.pos.is_stored() && self.0 == Origin::Written {
+                self.0 = Origin::Stored { casts: Vec::new() };
+            }
+            Ok(())
+        }
+    }
+    let mut found = Found(Origin::Written);
+    tree.walk_mut(&mut found)?;
+    Ok(found.0)
+}
 
 /// Repeats a string constant for each of its comparisons, as PostgreSQL does: each may read it as another type.
 pub(super) struct RepeatConstants;
@@ -86,7 +108,7 @@ fn repeats(expr: &Expr) -> bool {
         }
     }
     let mut finder = Finder(false);
-    alluvium_syntax::Walk::walk(expr, &mut finder).is_err() || finder.0
+    expr.walk(&mut finder).is_err() || finder.0
 }
 
 /// Turns the joins with this alias into subqueries, whose whole rows can be stored.

@@ -113,7 +113,7 @@ struct Aliases(UniqueNames, HashMap<usize, Entry>);
 
 impl Visitor for Aliases {
     fn dml(&mut self, statement: &ast::Dml) -> Result<()> {
-        let Some((ast::WriteTarget { relation, alias }, sources)) = statement.target_and_sources() else {
+        let Some((ast::WriteTarget { relation, alias, .. }, sources)) = statement.target_and_sources() else {
             return Ok(());
         };
         let alias = self.0.take(alias.as_ref().map_or(&relation.name.name, |alias| &alias.name));

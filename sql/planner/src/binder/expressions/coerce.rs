@@ -170,7 +170,7 @@ impl Binder<'_> {
             return Ok(Datum::Oid(relation));
         }
         if matches!(data_type.base, BaseType::Regconfig | BaseType::Regdictionary)
-            && !self.in_stored
+            && !self.in_stored()
             && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
         {
             self.accesses.look_into(schema);

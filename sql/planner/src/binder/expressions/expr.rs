@@ -22,14 +22,12 @@ impl Binder<'_> {
     /// Binds an expression.
     pub(crate) fn expr(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         if expr.pos.is_stored() || self.recorder.is_some() {
-            return self.with_casts_of(expr.pos, |binder| binder.expr_of_definition(expr, scope));
+            return self.in_expression(expr, |binder, expr| binder.expr_of_definition(expr, scope));
         }
         self.nested(|binder| binder.expr_inner(expr, scope).or_else(|error| binder.retry_notation(expr, error, scope)))
     }
 
     fn expr_of_definition(&mut self, expr: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
-        let outside = self.in_stored;
-        self.in_stored |= expr.pos.is_stored();
         // Implied operators belong to one node: neither its operands nor the node around it have them.
         let (node, implied) = match &expr.kind {
             ExprKind::Annotated { annotation, operand } if let Annotation::Operators(oids) = &**annotation => {
@@ -48,15 +46,15 @@ impl Binder<'_> {
         }
         self.replace_noted_operators(noted_outside);
         self.implied_operators = implied_outside;
-        self.in_stored = outside;
         bound
     }
 
     /// Binds a condition.
     pub(crate) fn condition(&mut self, expr: &Expr, scope: &Scope<'_>, clause: &str) -> Result<Scalar> {
-        let scalar = self.expr(expr, scope)?;
-        let condition = self.with_casts_of(expr.pos, |binder| binder.boolean(scalar, clause));
-        condition.map_err(|error| self.place(error, expr.start()))
+        self.in_expression(expr, |binder, expr| {
+            let scalar = binder.expr(expr, scope)?;
+            binder.boolean(scalar, clause).map_err(|error| binder.place(error, expr.start()))
+        })
     }
 
     /// Binds a condition into its conjuncts.
@@ -571,7 +569,7 @@ impl Binder<'_> {
             Literal::String(text) => {
                 let text = std::sync::Arc::from(text.as_str());
                 // A stored definition, and the body of a function that is being inlined, may be another role's.
-                if !self.in_stored && !self.is_inlining() {
+                if !self.in_stored() && !self.is_inlining() {
                     self.written_strings.add(&text);
                 }
                 Ok(Scalar::Literal { value: Datum::Text(text), data_type: DataType::UNKNOWN })

@@ -83,10 +83,24 @@ impl<'c> Binder<'c> {
         binder
     }
 
-    /// As [`bind_over_row`], for an expression that may read the parameters of this statement.
+    /// A binder for an expression of this statement over the rows of a table.
+    fn for_own_row(&self, collations: &[Option<Oid>]) -> Self {
+        Binder { origin: self.origin.clone(), ..Binder::for_row(collations, self.context) }
+    }
+
+    /// As [`bind_over_row`], for an expression of this statement.
+    pub(crate) fn over_row(&self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
+        let (columns, collations) = columns_of(table);
+        let mut inner = self.for_own_row(&collations);
+        let mut scalar = inner.over_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
+        inner.apply_collations_in(&mut scalar)?;
+        Ok(scalar)
+    }
+
+    /// The same for an expression that may read the parameters of this statement.
     pub(crate) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
-        let mut inner = Binder { parameters: self.parameters.clone(), ..Binder::for_row(&collations, self.context) };
+        let mut inner = Binder { parameters: self.parameters.clone(), ..self.for_own_row(&collations) };
         let mut scalar =
             inner.row_expression(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
         inner.apply_collations_in(&mut scalar)?;
@@ -130,19 +144,23 @@ impl<'c> Binder<'c> {
         let level = Level::default();
         let clause = if columns.columns.is_empty() { Clause::Default } else { Clause::Check };
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause };
-        let scalar = self.expr(expr, &scope)?;
+        self.in_expression(expr, |binder, expr| binder.standalone_value(expr, &scope, target))
+    }
+
+    /// Binds an expression that may have no subquery, and converts its value as an assignment does.
+    fn standalone_value(&mut self, expr: &ast::Expr, scope: &Scope<'_>, target: Option<DataType>) -> Result<Scalar> {
+        let scalar = self.expr(expr, scope)?;
         if scalar.has_subquery() {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
-                format!("cannot use subquery in {}", clause.name().trim_end_matches('s')),
+                format!("cannot use subquery in {}", scope.clause.name().trim_end_matches('s')),
             ));
         }
         Ok(match target {
             None => self.settle(scalar)?,
             Some(target) => {
                 let from = scalar.data_type();
-                let coerced =
-                    self.with_casts_of(expr.pos, |binder| binder.try_coerce(scalar, target, Context::Assignment));
+                let coerced = self.try_coerce(scalar, target, Context::Assignment);
                 coerced.map_err(|error| self.place(error, expr.start()))?.ok_or_else(|| {
                     SqlError::new(
                         SqlState::DATATYPE_MISMATCH,

@@ -1,9 +1,7 @@
 //! User-defined casts. They take precedence over the conversions that are implied, such as those through text.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::stored::CastHorizon;
 use alluvium_catalog::{Cast, CastMethod};
-use alluvium_syntax::ast::Pos;
 use alluvium_types::cast::{CastContext as Context, can_cast};
 use alluvium_types::functions::{Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
@@ -14,21 +12,6 @@ use crate::binder::calls::routine_call::{reference, scalar_function};
 use crate::logical::scalar::Scalar;
 
 impl<'c> Binder<'c> {
-    /// Binds a node, or converts its value. If the node was loaded from the catalog, only the casts of its definition exist meanwhile.
-    #[inline]
-    pub(crate) fn with_casts_of<T>(&mut self, node: Pos, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let outside = self.cast_horizon;
-        self.cast_horizon = CastHorizon::of_node(node).or(outside);
-        let bound = bind(self);
-        self.cast_horizon = outside;
-        bound
-    }
-
-    /// Whether the node that is being bound may apply a cast.
-    fn sees_cast(&self, cast: &Cast) -> bool {
-        self.cast_horizon.is_none_or(|horizon| horizon.includes(cast))
-    }
-
     /// The user-defined cast between two types that is allowed in a context.
     pub(crate) fn user_cast(&self, from: DataType, to: DataType, context: Context) -> Option<&'c Cast> {
         let catalog = Some(self.stored_catalog()).filter(|catalog| catalog.has_casts())?;

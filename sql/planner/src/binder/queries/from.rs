@@ -333,7 +333,7 @@ impl Binder<'_> {
         let outside = std::mem::take(&mut self.ctes);
         self.views.push(view.oid);
         let caller = self.accesses.enter_view(view);
-        let query = self.in_definition(|binder| binder.derived_table(&parsed, None));
+        let query = self.in_definition(&view.query, |binder| binder.derived_table(&parsed, None));
         self.accesses.leave_view(caller);
         self.views.pop();
         self.ctes = outside;

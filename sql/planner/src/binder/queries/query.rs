@@ -25,7 +25,7 @@ fn sort_keys(rel: &Rel) -> &[Order] {
 impl Binder<'_> {
     /// Binds a query. `settle`: output that is still of unknown type becomes text.
     pub(crate) fn query(&mut self, query: &ast::Query, parent: Option<&Scope<'_>>, settle: bool) -> Result<Query> {
-        self.with_casts_of(query.pos, |binder| {
+        self.in_statement(&query.origin, |binder| {
             binder.with_ctes(&query.with, parent, |binder| {
                 let bound = match &query.body {
                     QueryBody::Select(select) => return binder.select(select, query, parent, settle),

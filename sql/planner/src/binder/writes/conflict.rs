@@ -10,8 +10,8 @@ use alluvium_syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Ex
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::write_target::WriteTarget;
+use crate::binder::Binder;
 use crate::binder::names::{Clause, Item, Level, Namespace, Scope};
-use crate::binder::{Binder, bind_over_row};
 use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::proofs::implication::implies;
@@ -186,8 +186,7 @@ impl Binder<'_> {
         table: &Table,
         choice: &mut Option<ArbiterChoice>,
     ) -> Result<Option<Arc<Index>>> {
-        let bind = |expr: &Expr| bind_over_row(expr, table, None, self.context);
-        let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
+        let wanted: Vec<Scalar> = keys.iter().map(|key| self.over_row(&key.expr, table)).collect::<Result<_>>()?;
         let condition = predicate.map(|predicate| self.over_row_with_parameters(predicate, table)).transpose()?;
         // All deterministic collations, and all operator classes that accept a key's type, agree on which values are equal.
         let mut collated = Vec::new();

@@ -79,7 +79,7 @@ impl Binder<'_> {
     /// The target of UPDATE or DELETE, joined with its FROM or USING list.
     fn writing(
         &mut self,
-        ast::WriteTarget { relation, alias }: &ast::WriteTarget,
+        ast::WriteTarget { relation, alias, .. }: &ast::WriteTarget,
         others: &[FromItem],
         write: Write,
         parent: Option<&Scope<'_>>,

@@ -340,8 +340,10 @@ impl Binder<'_> {
         let parsed = default.expression(None)?;
         let (namespace, level) = (Namespace::default(), Level::default());
         let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
-        let bound = self.in_definition(|binder| binder.expr(&parsed, &scope))?;
-        self.with_casts_of(parsed.pos, |binder| binder.assign(bound, table, position))
+        self.in_definition(&default, |binder| {
+            let value = binder.expr(&parsed, &scope)?;
+            binder.assign(value, table, position)
+        })
     }
 
     fn default_of_domain(&self, data_type: DataType) -> Option<alluvium_catalog::stored::Definition> {
@@ -372,7 +374,7 @@ impl Binder<'_> {
             let level = Level::default();
             let scope = Scope { namespace: &own, parent: None, level: &level, clause: Clause::Check };
             let reads = self.accesses.reads();
-            let bound = self.in_definition(|binder| binder.condition(&parsed, &scope, "CHECK"));
+            let bound = self.in_definition(&check.expression, |binder| binder.condition(&parsed, &scope, "CHECK"));
             self.accesses.forget_reads(reads);
             checks.push((RowCheck::Constraint(check.name.clone()), bound?));
         }

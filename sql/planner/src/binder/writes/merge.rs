@@ -17,7 +17,7 @@ use crate::plan::{JoinKind, Recheck};
 
 impl Binder<'_> {
     pub(crate) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let ast::WriteTarget { relation, alias } = &merge.target;
+        let ast::WriteTarget { relation, alias, .. } = &merge.target;
         let write = write_of(merge);
         let target = self.find_target(relation, write)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());

@@ -173,7 +173,7 @@ impl Binder<'_> {
         for layer in target.layers.iter().rev() {
             let caller = self.accesses.enter_view(&layer.view);
             self.accesses.open(layer.below, ids(&columns, scan), &[]);
-            let bound = self.in_definition(|binder| binder.seen_through(target, layer, columns));
+            let bound = self.in_definition(&layer.view.query, |binder| binder.seen_through(target, layer, columns));
             self.accesses.leave_view(caller);
             let (named, meets) = bound?;
             columns = ItemColumns::Listed(Arc::from(named));

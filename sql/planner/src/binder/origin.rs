@@ -1,0 +1,67 @@
+//! The [`Origin`] of the tree that is being bound: a client's text, or a stored definition.
+//!
+//! Within a stored definition, an operator or a function without an identity is built in, and only the definition's own casts exist.
+//! The conversion of a definition's value belongs to the definition. So each function here binds and converts in one closure.
+
+use alluvium_catalog::Cast;
+use alluvium_catalog::stored::Definition;
+use alluvium_syntax::ast::{Annotation, Expr, ExprKind, Origin};
+
+use super::Binder;
+
+impl Binder<'_> {
+    /// Whether the current node is a part of a definition from the catalog.
+    #[inline]
+    pub(crate) fn in_stored(&self) -> bool {
+        matches!(self.origin, Origin::Stored { .. })
+    }
+
+    /// Whether the current node may apply a user-defined cast.
+    pub(super) fn sees_cast(&self, cast: &Cast) -> bool {
+        match &self.origin {
+            Origin::Written => true,
+            Origin::Stored { casts } => casts.contains(&cast.oid),
+        }
+    }
+
+    /// Binds a tree that owes nothing to the one around it.
+    pub(super) fn with_origin<T>(&mut self, origin: Origin, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let outside = std::mem::replace(&mut self.origin, origin);
+        let bound = bind(self);
+        self.origin = outside;
+        bound
+    }
+
+    /// Binds a query or a data change, which is either the root of a stored definition or a part of the current tree.
+    #[inline]
+    pub(super) fn in_statement<T>(&mut self, origin: &Origin, bind: impl FnOnce(&mut Self) -> T) -> T {
+        match origin {
+            Origin::Written => bind(self),
+            Origin::Stored { .. } => self.with_origin(origin.clone(), bind),
+        }
+    }
+
+    /// Binds an expression, which is either the root of a stored definition or a part of the current tree. The closure gets it without
+    /// the list of its casts.
+    #[inline]
+    pub(super) fn in_expression<T>(&mut self, expr: &Expr, bind: impl FnOnce(&mut Self, &Expr) -> T) -> T {
+        let (casts, root) = match &expr.kind {
+            ExprKind::Annotated { annotation, operand } if let Annotation::Casts(casts) = &**annotation => {
+                (casts.clone(), &**operand)
+            }
+            _ if expr.pos.is_stored() && !self.in_stored() => (Vec::new(), expr),
+            _ => return bind(self, expr),
+        };
+        self.with_origin(Origin::Stored { casts }, |binder| bind(binder, root))
+    }
+
+    /// Binds a definition that the current tree uses. It is not recorded, and its errors have no position in the statement.
+    pub(super) fn in_definition<T>(&mut self, definition: &Definition, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let recorder = self.recorder.take();
+        let has_source = std::mem::replace(&mut self.has_source, false);
+        let bound = self.with_origin(definition.origin(), bind);
+        self.recorder = recorder;
+        self.has_source = has_source;
+        bound
+    }
+}
