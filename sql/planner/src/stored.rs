@@ -61,7 +61,7 @@ impl BoundIndex {
     pub fn of(index: &Index, table: &Table, eval: &EvalContext) -> Result<Arc<Self>> {
         index.program.get_or_compute(|| {
             let texts = index.expressions.iter().map(|expression| (&expression.definition, Some(expression.data_type)));
-            let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate, None)));
+            let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate, Some(DataType::BOOL))));
             let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target, eval)).collect();
             let (mut expressions, lowered): (Vec<Scalar>, Vec<Expr>) = bound?.into_iter().unzip();
             let predicate = index.predicate.as_ref().and_then(|_| expressions.pop());

@@ -255,7 +255,7 @@ impl DdlTransaction<'_> {
                 table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, options, ..index }));
             }
             ConstraintKind::Check(expr) => {
-                let expression = self.define_over(&expr, table, None)?;
+                let expression = self.define_condition(&expr, table, "CHECK")?;
                 // A condition that reads exactly one column is named after it.
                 let column = match expression.columns().collect::<Vec<_>>()[..] {
                     [only] => Some(table.columns[only].name.clone()),

@@ -87,13 +87,30 @@ impl DdlTransaction<'_> {
 
     /// Binds a condition over a table's rows; 42804 when it is not boolean. `clause` is what messages call it.
     pub fn bind_condition(&self, condition: &Definition, table: &Table, clause: &str) -> Result<Expr> {
-        let bound = self.bind_stored(condition, table, None)?;
-        let found = bound.data_type();
-        if found.same_type(DataType::BOOL) {
-            return Ok(bound);
+        let expr = condition.expression(Some(table))?;
+        self.bind(&expr, Some(table), Some(DataType::BOOL)).map_err(|error| {
+            self.condition_error(error, &expr, ScalarColumns { relation: &table.name, columns: &scope(table) }, clause)
+        })
+    }
+
+    /// The error of a condition that does not bind, in PostgreSQL's words.
+    pub(super) fn condition_error(
+        &self,
+        error: SqlError,
+        expr: &ast::Expr,
+        columns: ScalarColumns<'_>,
+        clause: &str,
+    ) -> SqlError {
+        if error.state() != SqlState::DATATYPE_MISMATCH {
+            return error;
         }
-        let message = format!("argument of {clause} must be type boolean, not type {}", found.name(self.context.eval));
-        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+        // If it does not bind without the conversion either, the mismatch is inside of it.
+        let Ok(found) = bind_scalar(expr, columns, &[], None, &self.plan_context()) else { return error };
+        let found = found.data_type().name(self.context.eval);
+        SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!("argument of {clause} must be type boolean, not type {found}"),
+        )
     }
 
     /// Plans a query on the catalog as changed so far.
@@ -195,7 +212,7 @@ impl DdlTransaction<'_> {
     /// 23514 when a row does not obey a condition. The step must be at the newest snapshot.
     pub fn validate_check(&self, table: &Arc<Table>, name: &str, condition: &Definition) -> Result<()> {
         // NULL obeys: only a false condition is found.
-        let filter = Expr::Not(Box::new(self.bind_stored(condition, table, None)?));
+        let filter = Expr::Not(Box::new(self.bind_condition(condition, table, "CHECK")?));
         let mut execution = self.execute(scan(table, Some(filter)))?;
         let mut row = Row::new();
         if !execution.next(&mut row)? {
@@ -222,7 +239,7 @@ impl DdlTransaction<'_> {
     /// 23502 when a column has a NULL. The step must be at the newest snapshot.
     pub fn validate_not_null(&self, table: &Arc<Table>, column: usize) -> Result<()> {
         for check in table.checks.iter().filter(|check| !check.not_valid && check.expression.reads(column)) {
-            if excludes_null(&self.bind_stored(&check.expression, table, None)?, column) {
+            if excludes_null(&self.bind_condition(&check.expression, table, "CHECK")?, column) {
                 return Ok(());
             }
         }

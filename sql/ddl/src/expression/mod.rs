@@ -52,10 +52,20 @@ impl DdlTransaction<'_> {
         self.define(|definer, context| definer.expression(expr, columns, target, context))
     }
 
+    /// Binds a condition over the rows of a table; 42804 if it cannot be converted to boolean. `clause` is what messages call it.
+    pub fn define_condition(&mut self, expr: &Expr, table: &Table, clause: &str) -> Result<Definition> {
+        self.define_boolean(expr, ScalarColumns { relation: &table.name, columns: &scope(table) }, clause)
+    }
+
+    fn define_boolean(&mut self, expr: &Expr, columns: ScalarColumns<'_>, clause: &str) -> Result<Definition> {
+        self.define(|definer, context| definer.expression(expr, columns, Some(DataType::BOOL), context))
+            .map_err(|error| self.condition_error(error, expr, columns, clause))
+    }
+
     /// Binds a check of a domain over this type.
     pub fn define_domain_check(&mut self, expr: &Expr, data_type: DataType) -> Result<Definition> {
         let columns = ScalarColumns { relation: "", columns: &domain_scope(data_type) };
-        self.define(|definer, context| definer.expression(expr, columns, None, context))
+        self.define_boolean(expr, columns, "CHECK")
     }
 
     /// Binds the default of a column or domain. DEFAULT NULL is no default, except for a column of a domain, where it overrides

@@ -247,7 +247,7 @@ impl DdlTransaction<'_> {
         }
         if let Some(predicate) = &mut index.predicate {
             if self.catalog.has_casts() {
-                *predicate = self.retyped_definition(predicate, table)?;
+                *predicate = self.retyped_condition(predicate, table, "WHERE")?;
             }
             require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
         }
@@ -280,7 +280,7 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
         if let Some(predicate) = predicate {
-            let condition = self.define_over(predicate, table, None)?;
+            let condition = self.define_condition(predicate, table, "WHERE")?;
             require_immutable(&self.bind_condition(&condition, table, "WHERE")?, "index predicate")?;
             index.predicate = Some(condition);
         }

@@ -30,7 +30,7 @@ pub(super) fn define(
         return Err(invalid(message).with_detail(detail));
     }
     expr.walk(&mut RefusedSyntax)?;
-    let definition = work.define_over(expr, table, None)?;
+    let definition = work.define_condition(expr, table, "PUBLICATION WHERE")?;
     let bound = work.bind_condition(&definition, table, "PUBLICATION WHERE")?;
     if let Some(detail) = definition.dependencies().iter().find_map(|dependency| objection(dependency, table)) {
         return Err(refused(detail));

@@ -180,8 +180,11 @@ impl DdlTransaction<'_> {
             stage: Default::default(),
             ..Index::clone(index)
         };
-        for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {
+        for definition in copied.expressions.iter_mut().map(|key| &mut key.definition) {
             *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
+        }
+        if let Some(predicate) = &mut copied.predicate {
+            *predicate = self.define_condition(&predicate.expression(Some(source))?, table, "WHERE")?;
         }
         copied.expressions.iter_mut().for_each(|key| key.statistics_target = None);
         self.collate_index(table, &mut copied)?;

@@ -37,6 +37,16 @@ impl DdlTransaction<'_> {
         self.define_over(&self.with_all_casts(definition, table)?, table, None)
     }
 
+    /// The same for a condition. `clause` is what messages call it.
+    pub(crate) fn retyped_condition(
+        &mut self,
+        condition: &Definition,
+        table: &Table,
+        clause: &str,
+    ) -> Result<Definition> {
+        self.define_condition(&self.with_all_casts(condition, table)?, table, clause)
+    }
+
     fn with_all_casts(&self, definition: &Definition, table: &Table) -> Result<Expr> {
         definition.expression_with_casts(Some(table), self.catalog.casts().map(|cast| cast.oid))
     }
@@ -50,7 +60,7 @@ impl DdlTransaction<'_> {
             if !table.checks[position].expression.reads(at) {
                 continue;
             }
-            match self.retyped_definition(&table.checks[position].expression, table) {
+            match self.retyped_condition(&table.checks[position].expression, table, "CHECK") {
                 Ok(retyped) => table.checks[position].expression = retyped,
                 // The statement may still change another column that it reads. Otherwise `require_fitting` reports this error.
                 Err(error) if error.code().starts_with("42") => {}

@@ -125,16 +125,11 @@ fn free_name(domain: &Domain, name: &str) -> String {
     names.into_iter().find(|name| !taken(name)).expect("the numbers do not end")
 }
 
-/// Refuses a condition over VALUE that is not boolean.
+/// Refuses a condition over VALUE whose collations conflict.
 fn require_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
-    let found = bind_scalar(&condition.expression(None)?, columns, &[], None, &work.plan_context())?.data_type();
-    if found.same_type(DataType::BOOL) {
-        return Ok(());
-    }
-    let message = format!("argument of CHECK must be type boolean, not type {}", found.name(work.context.eval));
-    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+    bind_scalar(&condition.expression(None)?, columns, &[], Some(DataType::BOOL), &work.plan_context()).map(drop)
 }
 
 /// ALTER DOMAIN.
@@ -235,8 +230,8 @@ impl DdlTransaction<'_> {
                 let columns = ScalarColumns { relation: "", columns: &row };
                 let collations =
                     vec![domain.domain().and_then(|own| self.catalog.type_collation(own.data_type)); row.len()];
-                let obeys =
-                    bind_scalar(&condition.expression(None)?, columns, &collations, None, &self.plan_context())?;
+                let expr = condition.expression(None)?;
+                let obeys = bind_scalar(&expr, columns, &collations, Some(DataType::BOOL), &self.plan_context())?;
                 if self.has_row(table, Expr::Not(Box::new(obeys)))? {
                     let message = format!(
                         "column \"{}\" of table \"{}\" contains values that violate the new constraint",

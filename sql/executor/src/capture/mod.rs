@@ -168,7 +168,7 @@ fn compile_filter(
     eval: &EvalContext,
 ) -> Result<Option<(PublishedActions, RowProgram)>> {
     let Some(filter) = by.filter() else { return Ok(None) };
-    let (_, mut expr) = bind(filter, by.root, None, eval)?;
+    let (_, mut expr) = bind(filter, by.root, Some(alluvium_types::DataType::BOOL), eval)?;
     if !move_columns(&mut expr, &by.root.positions_in(table)) {
         return Err(SqlError::internal("a partition lacks a column of its parent"));
     }

@@ -360,7 +360,7 @@ impl Recursion<'_, '_> {
                 ));
             }
             (ast::ConstraintKind::Check(expr), Some(check))
-                if !table.is_partition() && self.work.define_over(expr, &table, None)? == check.expression =>
+                if !table.is_partition() && self.work.define_condition(expr, &table, "CHECK")? == check.expression =>
             {
                 let name = &check.name;
                 if constraint.attributes.no_inherit {

@@ -140,6 +140,14 @@ impl Binder<'_> {
                 let message = format!("row comparison operator must yield type boolean, not type {found}");
                 return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));
             }
+            // Rows are looked up by their values, which is right only for a built-in operator.
+            if output.len() > 1 && !resolved.function.is_builtin() {
+                let message =
+                    format!("could not determine interpretation of row comparison operator {}", operator.symbol);
+                let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_hint("Row comparison operators must be associated with btree operator families.");
+                return Err(self.place(error, pos));
+            }
             coerced.push(self.coerce(value, resolved.args[0], alluvium_types::cast::CastContext::Implicit)?);
             let read = self.columns.scalar(column.id);
             match self.coerce(read, resolved.args[1], alluvium_types::cast::CastContext::Implicit)? {

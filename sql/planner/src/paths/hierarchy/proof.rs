@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{PartitionBound, Table};
+use alluvium_types::DataType;
 
 use super::conditions::Operands;
 use super::members::bound_key;
@@ -17,7 +18,8 @@ use crate::proofs::nulls::is_declared_not_null;
 pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -> Result<bool> {
     let mut facts = Vec::new();
     for check in table.checks.iter().filter(|check| !check.not_valid) {
-        let condition = bind_over_row(&check.expression.expression(Some(table))?, table, None, context)?;
+        let condition =
+            bind_over_row(&check.expression.expression(Some(table))?, table, Some(DataType::BOOL), context)?;
         // NULL meets a check, so it counts only if it cannot be NULL.
         let may_be_null = |part: &Scalar| match part {
             Scalar::Column { id, .. } => !is_declared_not_null(table, *id),
