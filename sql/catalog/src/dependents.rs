@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_types::DataType;
 
 use super::stored::{Definition, Dependency};
-use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View, collation};
+use super::{Catalog, CustomType, CustomTypeKind, Oid, Sequence, Table, View, collation};
 use crate::OperatorClass;
 use crate::snapshot::shared_map::SharedMap;
 
@@ -123,6 +123,13 @@ pub(super) fn of_type(data_type: DataType) -> Option<Dependency> {
 }
 
 impl Table {
+    /// The name of the primary key, unique constraint or exclusion constraint with this OID in `pg_constraint`.
+    pub(crate) fn name_of_key(&self, constraint: Oid) -> Option<&str> {
+        let primary = self.primary_key.iter().map(|key| (key.constraint_oid, &key.name));
+        let others = self.indexes.iter().map(|index| (index.constraint_oid, &index.name));
+        primary.chain(others).find(|(oid, _)| *oid == constraint).map(|(_, name)| name.as_str())
+    }
+
     /// The dependencies of its columns, checks, indexes and query.
     pub fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::from_iter(self.of_type.map(|oid| (Dependent::Typed(self.oid), Dependency::Type(oid))));
@@ -223,6 +230,22 @@ impl Catalog {
         key(wanted).map_or_else(Vec::new, |key| self.dependents_where(key, |dependency| dependency == wanted))
     }
 
+    /// The definitions that need an index or its constraint, each once. The index may be that of a primary key.
+    pub fn dependents_on_index(&self, oid: Oid) -> Vec<Dependent> {
+        let Some(index) = self.index_by_oid(oid) else { return Vec::new() };
+        let table = index.table.oid;
+        let needs_constraint = |on: &Dependency| match *on {
+            Dependency::Constraint(_, constraint) => index.constraint_oid() == Some(constraint),
+            Dependency::PrimaryKey(of) => of == table && index.is_primary(),
+            _ => false,
+        };
+        let mut found = self.dependents_where(table, needs_constraint);
+        let naming = self.dependents_on(&Dependency::Regclass(oid));
+        found.retain(|dependent| !naming.contains(dependent));
+        found.extend(naming);
+        found
+    }
+
     /// The outgoing edges of a table, view, routine or type.
     pub(crate) fn edges_of(&self, row: Oid) -> Vec<Edge> {
         let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
@@ -239,15 +262,6 @@ impl Catalog {
             }
         }
         found
-    }
-
-    /// The views and materialized views that have this dependency.
-    pub fn views_depending_on(&self, wanted: &Dependency) -> Vec<Relation> {
-        let view = |dependent| match dependent {
-            Dependent::Query(oid) => self.relation_by_oid(oid),
-            _ => None,
-        };
-        self.dependents_on(wanted).into_iter().filter_map(view).collect()
     }
 
     /// The sequences that a table owns.

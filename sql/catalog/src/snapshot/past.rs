@@ -141,6 +141,7 @@ fn is_unchanged(dependency: &Dependency, table: Oid, then: &Catalog, today: &Cat
         Dependency::Operator(oid) => has_same_row(ObjectKind::Operator, oid),
         Dependency::Cast(oid) => has_same_row(ObjectKind::Cast, oid),
         Dependency::TextSearch(oid) => has_same_row(ObjectKind::TextSearch, oid),
+        Dependency::Schema(oid) => then.schema(oid).is_some(),
         Dependency::Extension(ref name) => then.extensions().any(|extension| extension.name == *name),
         _ => dependency.object().is_some_and(|oid| match today.view(oid) {
             Some(_) => has_same_view(then, today, oid),

@@ -38,6 +38,19 @@ pub fn column_of(name: &Ident) -> Option<(Oid, usize)> {
     }
 }
 
+/// A reference to a constraint of a table.
+pub fn constraint(table: Oid, oid: Oid) -> Ident {
+    Ident::of(Identity::Constraint { table, oid })
+}
+
+/// The inverse of [`constraint`].
+pub(super) fn constraint_of(name: &Ident) -> Option<(Oid, Oid)> {
+    match name.identity.as_deref() {
+        Some(Identity::Constraint { table, oid }) => Some((*table, *oid)),
+        _ => None,
+    }
+}
+
 /// The position of a field of an anonymous row, if its name does not identify it.
 pub fn field_of(name: &Ident) -> Option<usize> {
     match name.identity.as_deref() {

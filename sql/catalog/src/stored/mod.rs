@@ -6,6 +6,7 @@
 //! | written | stored |
 //! |---|---|
 //! | relation | its OID; a system view by schema and name |
+//! | constraint of ON CONFLICT | its OID, and that of its table |
 //! | entry of FROM | an alias that hides no other; a number for a relation that had none |
 //! | column of a relation | the alias of its entry, the relation's OID and the column's position |
 //! | `*` | the columns that it stood for |
@@ -37,8 +38,8 @@ mod using;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    self, Annotation, Call, ColumnRef, Dml, Expr, ExprKind, FunctionName, Literal, Pos, QualifiedName, Query,
-    RelationRef, Step, TypeName,
+    self, Annotation, Call, ColumnRef, ConflictTarget, Dml, Expr, ExprKind, FunctionName, Literal, Pos, QualifiedName,
+    Query, RelationRef, Step, TypeName,
 };
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::functions::extensions::{extension_of_function, extension_of_type, extension_with_namesake};
@@ -96,6 +97,10 @@ pub enum Dependency {
     Cast(Oid),
     /// A user-defined collation.
     Collation(Oid),
+    /// The constraint that ON CONFLICT names, by table and constraint.
+    Constraint(Oid, Oid),
+    /// A schema that a `regnamespace` constant names.
+    Schema(Oid),
 }
 
 impl Dependency {
@@ -105,7 +110,7 @@ impl Dependency {
             Self::Relation(oid) | Self::Column(oid, _) | Self::Regclass(oid) => Some(oid),
             Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
             Self::Attributes(oid) | Self::Values(oid) | Self::PrimaryKey(oid) => Some(oid),
-            Self::TextSearch(oid) | Self::Collation(oid) => Some(oid),
+            Self::TextSearch(oid) | Self::Collation(oid) | Self::Constraint(oid, _) | Self::Schema(oid) => Some(oid),
             Self::Type(oid) => Some(alluvium_types::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
         }
@@ -322,6 +327,16 @@ impl Visitor for Identities<'_> {
 
     fn relation(&mut self, relation: &RelationRef) -> Result<()> {
         self.found.extend(relation.name.oid().map(Dependency::Relation));
+        Ok(())
+    }
+
+    fn dml(&mut self, statement: &Dml) -> Result<()> {
+        if let Dml::Insert(insert) = statement
+            && let Some(ConflictTarget::Constraint(name)) =
+                insert.on_conflict.as_ref().and_then(|it| it.target.as_ref())
+        {
+            self.found.extend(identity::constraint_of(name).map(|(table, oid)| Dependency::Constraint(table, oid)));
+        }
         Ok(())
     }
 

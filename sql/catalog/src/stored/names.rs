@@ -1,8 +1,9 @@
-//! Replacement of the identities of relations, FROM entries and columns by their current names.
+//! Replacement of the identities of relations, FROM entries, columns and constraints by their current names.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    ColumnRef, Expr, ExprKind, FromItem, Ident, Identity, QualifiedName, Query, QueryBody, Select, Step,
+    ColumnRef, ConflictTarget, Dml, Expr, ExprKind, FromItem, Ident, Identity, QualifiedName, Query, QueryBody, Select,
+    Step,
 };
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::text::MAX_NAME_BYTES;
@@ -108,7 +109,7 @@ impl Unnamed<'_, '_> {
 }
 
 impl Visitor for Unnamed<'_, '_> {
-    fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &Dml) -> Result<()> {
         self.name_entries(statement.target_and_sources().map(|(_, sources)| entries(sources)).unwrap_or_default())
     }
 
@@ -131,7 +132,7 @@ struct Aliases {
 }
 
 impl Visitor for Aliases {
-    fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &Dml) -> Result<()> {
         let Some((target, sources)) = statement.target_and_sources() else { return Ok(()) };
         self.written.extend(target.alias.iter().map(|alias| alias.name.clone()));
         if let Some(returning) = statement.returning() {
@@ -183,6 +184,17 @@ impl Source<'_> {
         Ok(QualifiedName::new(schema, found.name()))
     }
 
+    fn name_constraint(&self, constraint: &mut Ident) -> Result<()> {
+        let (Self::Query { catalog, .. }, Some((table, oid))) = (self, identity::constraint_of(constraint)) else {
+            return Ok(());
+        };
+        let name = catalog.table(table).and_then(|table| table.name_of_key(oid));
+        let missing =
+            || SqlError::internal(format!("a stored definition refers to constraint {oid}, which does not exist"));
+        *constraint = Ident::new(name.ok_or_else(missing)?);
+        Ok(())
+    }
+
     fn name_column(&self, column: &mut Ident) -> Result<()> {
         let Some((oid, position)) = identity::column_of(column) else { return Ok(()) };
         let name = match self {
@@ -218,7 +230,13 @@ impl Names<'_> {
 }
 
 impl VisitorMut for Names<'_> {
-    fn dml(&mut self, statement: &mut alluvium_syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &mut Dml) -> Result<()> {
+        if let Dml::Insert(insert) = statement
+            && let Some(ConflictTarget::Constraint(name)) =
+                insert.on_conflict.as_mut().and_then(|it| it.target.as_mut())
+        {
+            self.source.name_constraint(name)?;
+        }
         let Some((target, columns, _)) = statement.written_mut() else { return Ok(()) };
         target.relation.name = self.source.relation(&target.relation.name)?;
         target.alias.take_if(|alias| alias.name == target.relation.name.name);

@@ -87,6 +87,8 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::Operator(oid), _) => (class::OPERATOR, oid, 0),
         (&Dependency::Cast(oid), _) => (class::CAST, oid, 0),
         (&Dependency::Collation(oid), _) => (class::COLLATION, oid, 0),
+        (&Dependency::Schema(oid), _) => (class::SCHEMA, oid, 0),
+        (&Dependency::Constraint(_, oid), _) => (class::CONSTRAINT, oid, 0),
         (&Dependency::PrimaryKey(table), _) => {
             (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
         }

@@ -121,6 +121,8 @@ fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, O
         Dependency::Relation(_) | Dependency::Regclass(_) | Dependency::Type(_) => {
             catalog.custom_type(oid).is_some() || catalog.relation_by_oid(oid).is_some()
         }
+        Dependency::Constraint(_, key) => catalog.table(oid).is_some_and(|table| table.name_of_key(*key).is_some()),
+        Dependency::Schema(_) => catalog.schema(oid).is_some(),
         Dependency::Function(_) => catalog.function(oid).is_some(),
         Dependency::Operator(_) => catalog.operator(oid).is_some(),
         Dependency::Cast(_) => catalog.cast(oid).is_some(),

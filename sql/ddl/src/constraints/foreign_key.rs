@@ -367,11 +367,12 @@ impl DdlTransaction<'_> {
         !self.references_by_index(index).is_empty()
     }
 
-    /// Before the index of a key goes: foreign keys that need it stop that (2BP01) or, with CASCADE, go too.
+    /// Before the index of a key goes: foreign keys and definitions that need it stop that (2BP01) or, with CASCADE, go too.
     pub fn release_index(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
         let found = self.references_by_index(index);
         let name = self.catalog.relation_by_oid(index).map_or(String::new(), |index| index.name().to_owned());
-        self.release(&found, what, &format!("index {name}"), cascade)
+        self.release(&found, what, &format!("index {name}"), cascade)?;
+        self.release_index_users(index, what, cascade)
     }
 
     /// Foreign keys of other tables that refer to a column, by table and constraint.

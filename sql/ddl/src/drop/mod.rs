@@ -4,6 +4,7 @@
 //! that draw from a sequence, and foreign keys that refer to a table, stop the DROP (2BP01) or, with CASCADE, go too.
 
 pub(crate) mod absent;
+mod index_users;
 mod target;
 pub(crate) mod temporary;
 
@@ -363,6 +364,7 @@ impl DdlTransaction<'_> {
                 found.extend(self.statistics_targets(|own| inside(own.schema)).into_iter().map(|own| (own, false)));
                 let extensions = catalog.extensions().filter(|extension| inside(extension.schema));
                 found.extend(extensions.map(|extension| (Target::Extension(extension.oid), false)));
+                found.extend(users(schema));
             }
             Target::TextSearch(oid) => {
                 found.extend(self.text_search_targets(|other| other.uses(oid)));
@@ -393,6 +395,10 @@ impl DdlTransaction<'_> {
                 others
                     .extend(users(oid).into_iter().map(|(user, part)| (user, part || self.is_trigger_from(user, oid))));
                 others.extend(catalog.children(oid).map(|child| (Target::Table(child.oid), child.is_partition())));
+                if let Some(table) = catalog.table(oid) {
+                    let indexes = table.primary_key.iter().map(|key| key.oid);
+                    others.extend(indexes.chain(table.indexes.iter().map(|index| index.oid)).flat_map(users));
+                }
                 others.sort_by_key(|(target, _)| target.oid());
                 found.extend(others);
             }
@@ -428,8 +434,9 @@ impl DdlTransaction<'_> {
                 found.extend(
                     table.inheritance.key.iter().filter(|key| key.reads(at)).map(|_| (Target::Table(table.oid), false)),
                 );
-                found.extend(self.column_readers(table, at).into_iter().map(|reader| (reader, false)));
+                found.extend(self.column_users(table, at).into_iter().map(|user| (user, false)));
             }
+            Target::Index(_, oid) => found.extend(self.index_users(oid).into_iter().map(|user| (user, false))),
             Target::Default(..)
             | Target::ForeignKey(..)
             | Target::Check(..)
@@ -439,8 +446,7 @@ impl DdlTransaction<'_> {
             | Target::PublicationMember(..)
             | Target::Statistics(..)
             | Target::Trigger(..)
-            | Target::DomainCheck(..)
-            | Target::Index(..) => {}
+            | Target::DomainCheck(..) => {}
         }
         found
     }

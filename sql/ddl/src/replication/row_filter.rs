@@ -51,7 +51,9 @@ fn objection(dependency: &Dependency, table: &Table) -> Option<&'static str> {
         Dependency::Function(_) | Dependency::Cast(_) | Dependency::Extension(_) => Some(NO_FUNCTIONS),
         Dependency::Operator(_) => Some("User-defined operators are not allowed."),
         Dependency::Collation(_) => Some(NO_COLLATIONS),
-        Dependency::Regclass(_) | Dependency::TextSearch(_) => Some("User-defined objects are not allowed."),
+        Dependency::Regclass(_) | Dependency::TextSearch(_) | Dependency::Schema(_) => {
+            Some("User-defined objects are not allowed.")
+        }
         _ => Some(NO_TYPES),
     }
 }

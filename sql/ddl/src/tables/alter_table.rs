@@ -477,9 +477,6 @@ impl DdlTransaction<'_> {
         if let Some(index) = index {
             self.release_index(index, &format!("constraint {name} on table {}", old.name), cascade)?;
         }
-        if index.is_some_and(|oid| old.index(oid).is_none_or(|index| index.primary)) {
-            self.release_grouped_views(old, name, cascade)?;
-        }
         // A foreign key of the table to itself may have gone.
         let old = &table_of(self, old.oid)?;
         let mut table = Table::clone(old);
@@ -562,7 +559,7 @@ impl DdlTransaction<'_> {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
-        let views = self.column_readers(old, at);
+        let views = self.column_users(old, at);
         let keys = self.references_to_column(old, at);
         let generated = generated_from(old, at);
         let mut dependents: Vec<(Oid, String)> = views.iter().map(|view| (view.oid(), self.describe(*view))).collect();

@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::stored::{Definition, Dependency};
-use alluvium_catalog::{Oid, Relation, Table, View};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Oid, Relation, View};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, RelationRef, WriteTarget};
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
-use crate::drop::Target;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
@@ -200,23 +199,6 @@ impl DdlTransaction<'_> {
             }
             planned => planned.map(drop),
         }
-    }
-
-    /// Before a primary key is dropped: 2BP01 for the views that need it to select columns which they do not group by.
-    /// CASCADE drops them.
-    pub fn release_grouped_views(&mut self, table: &Table, constraint: &str, cascade: bool) -> Result<()> {
-        let views = self.catalog.views_depending_on(&Dependency::PrimaryKey(table.oid));
-        let views: Vec<Target> = views.iter().filter_map(Target::of).collect();
-        let names = views.iter().map(|view| self.describe(*view));
-        if !cascade && !views.is_empty() {
-            let key = format!("constraint {constraint} on table {}", table.name);
-            let message = format!("cannot drop {key} because other objects depend on it");
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                .with_detail(names.map(|view| format!("{view} depends on {key}")).collect::<Vec<_>>().join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
-        self.cascade_notice(&names.map(|view| format!("drop cascades to {view}")).collect::<Vec<_>>());
-        self.drop_targets(views, true)
     }
 
     /// Whether a definition refers to a temporary relation.

@@ -23,6 +23,13 @@ pub enum Identity {
     },
     /// The field of an anonymous row at this position from 0.
     Field(usize),
+    /// A constraint that has an index.
+    Constraint {
+        /// The OID of its table.
+        table: u32,
+        /// Its own OID.
+        oid: u32,
+    },
 }
 
 /// A constant that has been read and checked.

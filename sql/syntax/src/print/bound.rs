@@ -12,6 +12,7 @@ impl Print for Identity {
             Self::Entry(number) => out.text("entry ").number(number),
             Self::Column { relation, position } => out.text("column ").number(position).text(" of ").number(relation),
             Self::Field(position) => out.text("field ").number(position),
+            Self::Constraint { table, oid } => out.text("constraint ").number(oid).text(" of ").number(table),
         };
         out.text("}");
     }

@@ -3,6 +3,7 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::stored::{Dependency, identity};
+use alluvium_catalog::{Index, Table};
 use alluvium_syntax::ast::{ConflictTarget, Dml, Expr, ExprKind, Ident, MergeAction, Pos, Select};
 use alluvium_syntax::{VisitorMut, Walk};
 
@@ -32,6 +33,15 @@ fn returned_row_number(target: usize, is_old: bool) -> usize {
 }
 
 impl Binder<'_> {
+    /// Notes the constraint that the clause ON CONFLICT at `pos` names. Without an index it is the primary key.
+    pub(in crate::binder) fn record_constraint(&mut self, pos: Pos, table: &Table, index: Option<&Index>) {
+        let primary = table.primary_key.as_ref().map(|key| key.constraint_oid);
+        let constraint = index.map(|index| index.constraint_oid).or(primary);
+        if let (Some(recorder), Some(number), Some(oid)) = (&mut self.recorder, number(pos), constraint) {
+            recorder.constraints.insert(number, identity::constraint(table.oid, oid));
+        }
+    }
+
     /// Notes the entry that RETURNING has for the old or the new row of `target`.
     pub(in crate::binder) fn record_returned_row(&mut self, target: &Item, is_old: bool, row: &mut Item) -> Result<()> {
         let Some(recorder) = &mut self.recorder else { return Ok(()) };
@@ -83,10 +93,18 @@ impl Rewrite<'_> {
         self.expand_targets(&mut list);
         returning.targets = list.targets;
         if let Dml::Insert(insert) = statement
-            && let Some(keys @ ConflictTarget::Keys { .. }) =
-                insert.on_conflict.as_mut().and_then(|it| it.target.as_mut())
+            && let Some(clause) = &mut insert.on_conflict
         {
-            keys.walk_mut(&mut Unqualified(self.recorder))?;
+            match &mut clause.target {
+                Some(ConflictTarget::Constraint(name)) => {
+                    let stored = number(clause.pos).and_then(|number| self.recorder.constraints.get(&number));
+                    name.clone_from(
+                        stored.ok_or_else(|| SqlError::internal("the constraint of ON CONFLICT was not bound"))?,
+                    );
+                }
+                Some(keys @ ConflictTarget::Keys { .. }) => keys.walk_mut(&mut Unqualified(self.recorder))?,
+                None => {}
+            }
         }
         Ok(written.into_iter().map(|at| Dependency::Column(oid, at)).collect())
     }

@@ -79,6 +79,8 @@ pub struct Recorder {
     pub(super) positions: HashMap<usize, usize>,
     pub(super) stars: HashMap<usize, Star>,
     pub(super) fields: HashMap<usize, Ident>,
+    /// The constraints that clauses ON CONFLICT name, in stored form.
+    pub(super) constraints: HashMap<usize, Ident>,
     /// Expressions as they were written, and in the notation that was bound.
     pub(super) notations: HashMap<usize, (ExprKind, ExprKind)>,
     /// The equalities of USING and NATURAL.
@@ -195,6 +197,7 @@ impl Recorder {
             positions: HashMap::new(),
             stars: HashMap::new(),
             fields: HashMap::new(),
+            constraints: HashMap::new(),
             notations: HashMap::new(),
             joins: HashMap::new(),
             equalities: Vec::new(),

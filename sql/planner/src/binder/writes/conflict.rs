@@ -48,13 +48,16 @@ impl Binder<'_> {
         let arbiter = match &clause.target {
             None => None,
             Some(wanted) => match self.arbiter(wanted, target, &mut choice) {
-                // A definition does not store its arbiter, and a dump creates routines before keys.
+                // A definition does not store an inferred arbiter, and a dump creates routines before keys.
                 Err(error) if self.recorder.is_some() && error.state() == SqlState::INVALID_COLUMN_REFERENCE => {
                     Some(None)
                 }
                 found => Some(found?),
             },
         };
+        if let (Some(ConflictTarget::Constraint(_)), Some(index)) = (&clause.target, &arbiter) {
+            self.record_constraint(clause.pos, table.newest(), index.as_deref());
+        }
         let named = arbiter.iter().flatten();
         if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
             let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";

@@ -1,0 +1,55 @@
+//! The stored definitions that go with an index.
+//!
+//! A definition needs an index if ON CONFLICT names its constraint, if a grouped query relies on it as the primary key, or if a
+//! `regclass` constant names it.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Oid, Table};
+
+use super::Target;
+use crate::tables::alter_table::reads_column;
+use crate::transaction::DdlTransaction;
+
+impl DdlTransaction<'_> {
+    /// The definitions that need an index.
+    pub(super) fn index_users(&self, index: Oid) -> Vec<Target> {
+        self.targets_of(self.catalog.dependents_on_index(index)).into_iter().map(|(user, _)| user).collect()
+    }
+
+    /// The objects that read a column, and the definitions that need an index on it.
+    pub(crate) fn column_users(&self, table: &Arc<Table>, at: usize) -> Vec<Target> {
+        let primary = table.primary_key.iter().filter(|key| key.columns.contains(&at) || key.include.contains(&at));
+        let others = table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid);
+        let mut users = self.column_readers(table, at);
+        for user in primary.map(|key| key.oid).chain(others).flat_map(|index| self.index_users(index)) {
+            if !users.contains(&user) {
+                users.push(user);
+            }
+        }
+        users
+    }
+
+    /// Before an index is dropped: 2BP01 if definitions need it. CASCADE drops them. `what` is the index or the constraint, for messages.
+    pub(crate) fn release_index_users(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
+        let users = self.index_users(index);
+        if users.is_empty() {
+            return Ok(());
+        }
+        let names = users.iter().map(|user| self.describe(*user));
+        if !cascade {
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(names.map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        self.cascade_notice(&names.map(|user| format!("drop cascades to {user}")).collect::<Vec<_>>());
+        for user in &users {
+            self.lock(user.table().unwrap_or(user.oid()), TableLockMode::AccessExclusive)?;
+        }
+        self.refresh()?;
+        self.drop_targets(users, true)
+    }
+}
