@@ -153,7 +153,7 @@ walk! {
     impl for Annotation {
         Self::ImplicitCast(to) => [to],
         Self::AttributesOf(_) | Self::Using(_) | Self::Operators(_) | Self::ProcedureCall => [],
-        Self::Casts(_) => [],
+        Self::Casts(_) | Self::AddedAttribute(_) => [],
     }
     impl for Step {
         Self::Field(_) | Self::Star => [],

@@ -89,7 +89,13 @@ impl VisitorMut for RemoveAnnotations {
                 Expr::new(ExprKind::Cast { operand: Box::new(take(operand)), to: Box::new(to.clone()) }, Pos::STORED)
             }
             Annotation::ImplicitCast(_) | Annotation::AttributesOf(_) | Annotation::Using(_) => take(operand),
-            Annotation::Operators(_) | Annotation::ProcedureCall | Annotation::Casts(_) => return Ok(()),
+            Annotation::AddedAttribute(_) if self.shows_casts => take(operand),
+            Annotation::Operators(_)
+            | Annotation::ProcedureCall
+            | Annotation::Casts(_)
+            | Annotation::AddedAttribute(_) => {
+                return Ok(());
+            }
         };
         Ok(())
     }

@@ -1,18 +1,20 @@
 //! [`TypeChange`]: the update of definitions that spell out values of a type whose attributes have changed.
 //!
 //! A new attribute is NULL in each value, and a dropped one is left out, as in the values that tables store. Where the type of an
-//! attribute changes, the field of a constant is converted through its text.
+//! attribute changes, the field of a constant is converted through its text. The field of a `ROW(…)` is converted by a built-in
+//! cast. No change adds the code of a role to a definition, be it a cast or the check of a domain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::VisitorMut;
-use alluvium_syntax::ast::{Expr, ExprKind, FromItem, Ident, Literal, TypedValue};
+use alluvium_syntax::ast::{Annotation, Expr, ExprKind, FromItem, Ident, Literal, TypedValue};
+use alluvium_types::cast::{CastContext, can_cast, is_immutable};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Array, BaseType, DataType, Datum, Record, text};
 
-use super::{Definition, Dependency, UniqueNames, annotations, constant};
+use super::{Definition, Dependency, UniqueNames, annotations, constant, identity};
 use crate::persistence::object::Object;
 use crate::{Catalog, CustomType, CustomTypeKind, Function, KeySource, Oid, SqlBody, Table, View};
 
@@ -57,6 +59,29 @@ impl TypeChange {
         let mut old: BTreeMap<usize, T> = positions.zip(items.drain(..)).collect();
         let attributes = self.now.attributes(self.object).into_iter().flatten();
         items.extend(attributes.map(|(at, name, of)| old.remove(&at).unwrap_or_else(|| added(name, of))));
+    }
+
+    /// Prepares the fields of a `ROW(…)` for the new types of their attributes. 0A000 unless each has a built-in implicit cast to its new
+    /// type, and that is immutable: the expression may be one that has to be.
+    fn retype_fields(&self, fields: &mut [Expr]) -> Result<()> {
+        let new_attributes = self.now.attributes(self.object).unwrap_or_default();
+        for (field, (at, name, old)) in fields.iter_mut().zip(self.then.attributes(self.object).unwrap_or_default()) {
+            let Some(&(.., new)) = new_attributes.iter().find(|(own, ..)| *own == at) else { continue };
+            if old.declared_oid() == new.declared_oid() {
+                continue;
+            }
+            let is_built_in = old.custom == 0 && new.custom == 0;
+            if !is_built_in || !can_cast(old, new, CastContext::Implicit) || !is_immutable(old, new) {
+                let what = format!("this change of the type of \"{name}\" while a definition has it in ROW(...)");
+                return Err(
+                    SqlError::unsupported(what).with_hint("Drop the definition, and create it again afterwards.")
+                );
+            }
+            // The field's own type may have a cast to the old type only.
+            let operand = Box::new(annotations::take(field));
+            *field = ExprKind::Cast { operand, to: Box::new(identity::type_name(old)) }.into();
+        }
+        Ok(())
     }
 
     /// Brings a constant up to date, if it is a row or an array of rows.
@@ -128,9 +153,13 @@ impl VisitorMut for TypeChange {
 
     fn after_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(Expr { kind: ExprKind::Row { fields, explicit }, .. }) = annotations::row_of(expr, self.object) {
+            self.retype_fields(fields)?;
             // The name of any other type would be a dependency.
             self.rearrange(fields, |_, of| match crate::dependents::of_type(of) {
                 None => annotations::implicit_cast(Literal::Null.into(), of.bare()),
+                Some(_) if of.has_domain() => {
+                    Expr::from(Literal::Null).annotated(Annotation::AddedAttribute(of.declared_oid()))
+                }
                 Some(_) => Literal::Null.into(),
             });
             *explicit |= fields.len() < 2;

@@ -110,11 +110,8 @@ fn signature(dependency: &Dependency, catalog: &Catalog) -> Option<Vec<(usize, O
             let (at, _, data_type) = catalog.attributes(oid)?.into_iter().find(|(at, ..)| at == position)?;
             return Some(vec![(at, Some(data_type))]);
         }
-        Dependency::Attributes(_) => {
-            return Some(catalog.attributes(oid)?.into_iter().map(|(at, ..)| (at, None)).collect());
-        }
-        // The fields of a constant cannot be read as other types.
-        Dependency::Values(_) => {
+        // The fields of a constant or of a list by position cannot be read as other types.
+        Dependency::Attributes(_) | Dependency::Values(_) => {
             return Some(catalog.attributes(oid)?.into_iter().map(|(at, _, of)| (at, Some(of))).collect());
         }
         Dependency::PrimaryKey(_) => catalog.table(oid).is_some_and(|table| table.has_primary_key()),

@@ -3,6 +3,7 @@
 //! A column has a copy of its type's definition, its [`Shape`]. Every write of a descriptor comes through here, so the copies
 //! follow whichever statement made the change. No row is rewritten. Definitions that spell out values of the type follow too.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -115,7 +116,7 @@ impl DdlTransaction<'_> {
             self.refuse_fixed_lists(object, needs_value)?;
         }
         if retypes {
-            self.refuse_converted_keys(object)?;
+            self.refuse_fixed_types(object)?;
         }
         // Stored values would have to get the new column's value.
         let fills = self.catalog.table(object).is_some_and(|table| {
@@ -166,18 +167,20 @@ impl DdlTransaction<'_> {
         self.refuse_change_of_attributes(object, fixed.next())
     }
 
-    /// 0A000 if an index or a partition key has a constant of a type. Converting the constant could change the keys of existing rows.
-    fn refuse_converted_keys(&self, object: Oid) -> Result<()> {
+    /// 0A000 if a definition cannot follow a new type of an attribute: it reads the attributes by position, or it is an index or a
+    /// partition key with a value of the type. Converting that value could change the keys of existing rows.
+    fn refuse_fixed_types(&self, object: Oid) -> Result<()> {
         let mut users = self.catalog.dependents_on(&Dependency::Values(object)).into_iter();
         let key = users.find(|user| matches!(user, Dependent::Index(..) | Dependent::Typed(_)));
-        self.refuse_change_of_attributes(object, key)
+        let positional = self.catalog.dependents_on(&Dependency::Attributes(object)).first().copied();
+        self.refuse_change_of_attributes(object, key.or(positional))
     }
 
     /// 0A000 if there is a definition that cannot follow the change.
     fn refuse_change_of_attributes(&self, object: Oid, user: Option<Dependent>) -> Result<()> {
         let Some(first) = user else { return Ok(()) };
-        let user = self.targets_of(vec![first]).first().map(|(user, _)| self.describe(*user));
-        let (name, user) = (self.shown_row_type(object), user.unwrap_or_else(|| "a stored definition".to_owned()));
+        let name = self.shown_row_type(object);
+        let user = self.shown_dependent(first);
         Err(SqlError::unsupported(format!("changing the attributes of {name} while {user} lists them"))
             .with_hint(format!("Drop {user}, and create it again afterwards.")))
     }
@@ -185,16 +188,19 @@ impl DdlTransaction<'_> {
     /// Updates the definitions that spell out values of a locked type or relation. `old` has its definition before the change.
     fn follow_values(&mut self, object: Oid, old: &Catalog) -> Result<()> {
         let dependents = TypeChange::dependencies(object).into_iter().flat_map(|on| self.catalog.dependents_on(&on));
-        let rows: std::collections::BTreeSet<Oid> = dependents.map(Dependent::row).collect();
+        let rows: BTreeMap<Oid, Dependent> = dependents.map(|dependent| (dependent.row(), dependent)).collect();
         if rows.is_empty() {
             return Ok(());
         }
-        rows.iter().try_for_each(|row| self.lock(*row, TableLockMode::ShareUpdateExclusive))?;
+        rows.keys().try_for_each(|row| self.lock(*row, TableLockMode::ShareUpdateExclusive))?;
         self.refresh()?;
         let mut change = TypeChange::new(object, old, &self.catalog);
-        for row in rows {
+        for (row, dependent) in rows {
             alluvium_base::supervision::poll()?;
-            change.updated(row)?.map_or(Ok(()), |updated| self.put(updated))?;
+            let updated = change.updated(row);
+            let located =
+                |error: SqlError| error.add_context(format!("while updating {}", self.shown_dependent(dependent)));
+            updated.map_err(located)?.map_or(Ok(()), |updated| self.put(updated))?;
         }
         Ok(())
     }
@@ -233,6 +239,11 @@ impl DdlTransaction<'_> {
             table.name
         );
         Err(SqlError::unsupported(what).with_hint("Drop the index, and create it again afterwards."))
+    }
+
+    fn shown_dependent(&self, dependent: Dependent) -> String {
+        let described = self.targets_of(vec![dependent]).first().map(|(target, _)| self.describe(*target));
+        described.unwrap_or_else(|| "a stored definition".to_owned())
     }
 
     fn shown_row_type(&self, object: Oid) -> String {

@@ -57,6 +57,8 @@ pub enum Annotation {
     ProcedureCall,
     /// The expression is the root of a loaded definition that applies the user-defined casts with these OIDs. See [`Origin`].
     Casts(Vec<u32>),
+    /// The expression is NULL in `ROW(…)`, for an attribute that was added later. That has the domain with this OID, which is not checked.
+    AddedAttribute(u32),
 }
 
 /// The source of a statement. It decides what the binder may find for the operators and conversions that the statement implies.

@@ -34,6 +34,7 @@ impl Print for Annotation {
             Self::Using(columns) => out.text("using ").parenthesized(columns),
             Self::Operators(oids) => out.text("operators ").separated(", ", oids, |out, oid| _ = out.number(oid)),
             Self::Casts(oids) => out.text("casts ").separated(", ", oids, |out, oid| _ = out.number(oid)),
+            Self::AddedAttribute(oid) => out.text("added attribute of type ").number(oid),
             Self::ProcedureCall => out.text("procedure"),
         };
     }

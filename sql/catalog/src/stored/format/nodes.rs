@@ -81,7 +81,10 @@ choices! {
         1 Object(oid), 2 Extension(name), 3 Entry(number), 4 Column { relation, position }, 5 Field(position),
         6 Constraint { table, oid },
     }
-    Annotation { 1 ImplicitCast(to), 2 AttributesOf(oid), 3 Using(columns), 4 Operators(oids), 5 ProcedureCall, 6 Casts(oids), }
+    Annotation {
+        1 ImplicitCast(to), 2 AttributesOf(oid), 3 Using(columns), 4 Operators(oids), 5 ProcedureCall, 6 Casts(oids),
+        7 AddedAttribute(oid),
+    }
     IntervalField { 1 Year, 2 Month, 3 Day, 4 Hour, 5 Minute, 6 Second, }
 }
 

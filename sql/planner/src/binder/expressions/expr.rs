@@ -119,6 +119,12 @@ impl Binder<'_> {
             ExprKind::Exists(query) => return self.exists(query, false, scope),
             ExprKind::Annotated { annotation, operand } => match (&**annotation, &operand.kind) {
                 (Annotation::ProcedureCall, ExprKind::Call(call)) => self.procedure_call(call, scope),
+                (Annotation::AddedAttribute(oid), _) => {
+                    let domain = self.stored_catalog().type_of_oid(*oid);
+                    domain
+                        .map(Scalar::null)
+                        .ok_or_else(|| SqlError::internal("the type of an attribute does not exist"))
+                }
                 _ => Err(SqlError::internal("a stored definition is bound with the annotations of its display")),
             },
         };
