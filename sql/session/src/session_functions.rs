@@ -326,6 +326,10 @@ impl SessionFunctions for SessionContext {
         self.maintain_as(owner, run)
     }
 
+    fn as_index_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        self.compute_entry_as(owner, run)
+    }
+
     fn vector_settings(&self) -> alluvium_types::functions::VectorSettings {
         SessionContext::vector_settings(self)
     }

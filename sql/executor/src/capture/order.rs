@@ -63,7 +63,8 @@ fn unique_keys(access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Vec<
     let mut keys = vec![access.primary_key(row, &mut key)?.then_some(key)];
     for index in access.indexes().iter().filter(|index| index.index().unique) {
         let mut key = index.tree().0.0.to_be_bytes().to_vec();
-        keys.push((index.entry_key(cx.eval(), row, &[], &mut key)? == Entry::Exclusive).then_some(key));
+        let entry = index.for_stored_row(cx.eval(), || index.entry_key(cx.eval(), row, &[], &mut key))?;
+        keys.push((entry == Entry::Exclusive).then_some(key));
     }
     Ok(keys)
 }

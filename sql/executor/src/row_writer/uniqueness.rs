@@ -71,7 +71,8 @@ impl Context {
     #[cold]
     fn note_excluded(&self, index: &IndexAccess, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Result<()> {
         let values = |row: Option<&[Datum]>| row.map_or(Ok(None), |row| index.excluded_values(self.eval(), row));
-        let (old, new) = (values(old)?, values(new)?);
+        let old = index.for_stored_row(self.eval(), || values(old))?;
+        let new = values(new)?;
         if old != new
             && let Some(values) = new
         {

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Index, Table};
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{Catalog, CustomTypeKind, Index, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::{BoundIndex, bind, index_reads};
 use alluvium_types::functions::{EvalContext, Volatility};
@@ -49,6 +50,17 @@ impl CompiledIndex {
             codes[..self.expressions].iter().map(|code| code.eval(row, context)).collect::<Result<_>>().map(Some)
         })
     }
+}
+
+/// Whether the expressions or the condition of an index may run a user-defined function or the check of a domain.
+pub(super) fn runs_code(index: &Index, eval: &EvalContext) -> bool {
+    // Many partial indexes name an enum, which has no code.
+    let is_enum = |oid| {
+        let found = Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(oid));
+        found.is_some_and(|found| matches!(found.kind, CustomTypeKind::Enum(_)))
+    };
+    let may_have_domain = |on: &Dependency| matches!(on, Dependency::Type(oid) if !is_enum(*oid));
+    index.definitions().any(|found| found.calls_routines() || found.dependencies().iter().any(may_have_domain))
 }
 
 /// The generated columns of a table, which follow from the others.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, PeekVisitor, Statement};
 use alluvium_catalog::access_method::{self, AccessMethod, IndexReader, KeyColumn, Ranges, posting_lists};
-use alluvium_catalog::{Index, IndexColumn, Table};
+use alluvium_catalog::{Index, IndexColumn, Oid, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
 use alluvium_storage::page::MAX_KEY_BYTES;
@@ -17,7 +17,7 @@ use alluvium_types::{Datum, Row};
 use alluvium_vector::VectorIndex;
 
 use super::codec::check_key_length;
-use super::computed::CompiledIndex;
+use super::computed::{CompiledIndex, runs_code};
 use super::constraint::unique_violation;
 use super::included;
 use super::long_key::{
@@ -45,6 +45,8 @@ pub struct IndexAccess {
     tree: TreeId,
     /// Of a partial index or one on expressions. An error is raised for every entry that is asked for.
     bound: Option<Result<CompiledIndex>>,
+    /// The owner of the table, if the expressions or the condition may run the code of a role.
+    code_owner: Option<Oid>,
     method: &'static dyn AccessMethod,
     /// The answer of the method, which every search and write needs.
     ranges: Ranges,
@@ -69,6 +71,7 @@ impl IndexAccess {
             columns: table.key_columns(Some(&**index)),
             tree: index.tree(),
             bound,
+            code_owner: runs_code(index, eval).then_some(table.owner),
             method,
             ranges: method.ranges(),
             included: index.stored_columns().to_vec(),
@@ -168,6 +171,18 @@ impl IndexAccess {
                 .bound
                 .as_ref()
                 .is_some_and(|bound| bound.as_ref().map_or(true, |bound| bound.reads.contains(&column)))
+    }
+
+    /// Runs something that computes the entry of a row which the statement does not write: it deletes or finds the row.
+    ///
+    /// PostgreSQL evaluates no index expression for such a row, so users do not expect to lend their rights to one. The expressions run as
+    /// the table's owner, in a restricted operation.
+    #[inline]
+    pub(crate) fn for_stored_row<T>(&self, eval: &EvalContext, mut compute: impl FnMut() -> Result<T>) -> Result<T> {
+        let Some(owner) = self.code_owner else { return compute() };
+        let mut computed = None;
+        eval.session.as_index_owner(owner, &mut || compute().map(|value| computed = Some(value)))?;
+        Ok(computed.expect("the computation has succeeded"))
     }
 
     /// The indexed values of a row; `None`: it has no entry. `eval` runs the user-defined functions of its expressions.
@@ -401,7 +416,8 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
     let stored = statement.get(table.tree, held)?.ok_or_else(damaged)?;
     let row_key = if is_abbreviated(held) { full_primary_key(table, &stored, statement)? } else { held.to_vec() };
     let mut full = Vec::new();
-    index.full_key(eval, &indexed_columns(index, table, &stored, statement)?, &row_key, &mut full)?;
+    let row = indexed_columns(index, table, &stored, statement)?;
+    index.for_stored_row(eval, || index.full_key(eval, &row, &row_key, &mut full))?;
     if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full) } else { Err(damaged()) }
 }
 

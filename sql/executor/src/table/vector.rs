@@ -154,7 +154,7 @@ impl Rows for IndexedRows<'_> {
         for decoder in &self.decoders {
             self.row[decoder.column] = decoder.read(&reader, statement)?;
         }
-        match self.index.values(self.eval, &self.row) {
+        match self.index.for_stored_row(self.eval, || self.index.values(self.eval, &self.row)) {
             Ok(Some(values)) => self.index.vector_value(&values).map(alluvium_vector::Row::Present),
             Ok(None) => Ok(alluvium_vector::Row::Absent),
             // These are no faults of the row.

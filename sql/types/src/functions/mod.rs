@@ -239,6 +239,10 @@ pub trait SessionFunctions: Send + Sync {
     fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         run()
     }
+    /// The same for the expressions of an index, where a query or a DELETE computes the entry of a stored row.
+    fn as_index_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        run()
+    }
     /// 42501 within [`SessionFunctions::as_owner`], for an `action` whose effect would outlast it.
     fn require_unrestricted(&self, _action: &str) -> Result<()> {
         Ok(())

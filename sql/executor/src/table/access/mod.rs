@@ -407,17 +407,17 @@ impl TableAccess {
         long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
-            if index.cells().is_some() {
-                index.change_vector(context, &self.table, Some((key, row)), None)?;
-                continue;
-            }
-            if !index.is_by_value() {
-                let entries = index.entry_keys(context.eval, row, key)?;
-                index.remove(context.statement, entries.iter().map(Vec::as_slice))?;
-                continue;
-            }
-            index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {
-                self.delete_entry(context, index, stands, entry)
+            index.for_stored_row(context.eval, || {
+                if index.cells().is_some() {
+                    return index.change_vector(context, &self.table, Some((key, row)), None);
+                }
+                if !index.is_by_value() {
+                    let entries = index.entry_keys(context.eval, row, key)?;
+                    return index.remove(context.statement, entries.iter().map(Vec::as_slice));
+                }
+                index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {
+                    self.delete_entry(context, index, stands, entry)
+                })
             })?;
         }
         Ok(())
