@@ -177,7 +177,9 @@ impl DdlTransaction<'_> {
                 crate::drop::Target::Policy(..) => ("in a policy definition", ""),
                 Target::PublicationMember(..) => ("by a publication WHERE clause", ""),
                 crate::drop::Target::Trigger(..) => ("in a trigger definition", ""),
-                _ => ("by a view or rule", "rule _RETURN on "),
+                Target::Table(_) | Target::View(_) => ("by a view or rule", "rule _RETURN on "),
+                Target::Function(_) => ("by a function or procedure", ""),
+                _ => ("in a stored definition", ""),
             };
             let message = format!("cannot alter type of a column used {user}");
             let detail = format!("{rule}{} depends on column \"{}\"", self.describe(*reader), column.name);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::stored::{Definition, Dependency};
-use alluvium_catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
+use alluvium_catalog::{Check, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
 use alluvium_planner::plan::Expr;
 use alluvium_syntax::ast::{
     self, AlterTable, ColumnAction, ColumnDefinition, ConstraintAttributes, ObjectKind, TableAction, TableSwitch,
@@ -535,16 +535,11 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// The views, materialized views, policies, triggers and publications that read a column of a table.
+    /// The objects that read a column of a table, except for the table's expressions over its own row. Any definition can read it as a
+    /// field of the table's row type.
     pub(crate) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
-        let reader = |dependent| match dependent {
-            Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
-            Dependent::Policy(table, policy) => Some(Target::Policy(table, policy)),
-            Dependent::Trigger(table, trigger) => Some(Target::Trigger(table, trigger)),
-            Dependent::Function(oid) => Some(Target::Function(oid)),
-            _ => None,
-        };
-        let readers = self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader);
+        let readers = self.targets_of(self.catalog.dependents_on(&Dependency::Column(table.oid, column)));
+        let readers = readers.into_iter().map(|(reader, _)| reader);
         let members = self.catalog.publication_members_of(table.oid);
         let members = members.filter(|member| member.used_columns().any(|at| at == column));
         readers.chain(members.map(|member| Target::PublicationMember(table.oid, member.oid))).collect()
