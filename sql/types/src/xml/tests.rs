@@ -49,6 +49,25 @@ fn entities_expand_to_a_limit() {
     }
 }
 
+/// XPath 1.0, sections 2.2 and 5. libxml2, and with it PostgreSQL, leaves these children out.
+#[test]
+fn the_children_of_an_element_follow_its_attributes() {
+    let document = "<r xmlns:n='u'><a i='1'><b/></a><c/></r>";
+    for origin in ["//a/@i", "//a/namespace::n"] {
+        assert_eq!(evaluate(&format!("name({origin}/following::*)"), document).unwrap(), "b");
+        assert_eq!(evaluate(&format!("count({origin}/following::*)"), document).unwrap(), "2");
+    }
+}
+
+#[test]
+fn numbers_round_to_the_nearest_integer() {
+    let cases = [("0.49999999999999994", "0"), ("4503599627370497", "4503599627370497"), ("2.5", "3"), ("-2.5", "-2")];
+    for (number, rounded) in cases {
+        assert_eq!(evaluate(&format!("round({number})"), "<a/>").unwrap(), rounded);
+    }
+    assert_eq!(evaluate("1 div round(-0.5)", "<a/>").unwrap(), "-Infinity");
+}
+
 #[test]
 fn external_entities_are_empty() {
     let document = format!("<!DOCTYPE a [<!ENTITY e SYSTEM '{}/Cargo.toml'>]><a>[&e;]</a>", env!("CARGO_MANIFEST_DIR"));

@@ -97,7 +97,9 @@ impl Context<'_> {
 
 /// The nearest integer, and of two the greater one. A negative number never becomes a positive zero.
 fn round(number: f64) -> f64 {
-    (number + 0.5).floor().copysign(number)
+    // Adding a half first would round the sum: 0.49999999999999994 would become 1.
+    let below = number.floor();
+    if number - below >= 0.5 { below + 1.0 } else { below }.copysign(number)
 }
 
 fn copy(text: &str) -> Result<String> {
