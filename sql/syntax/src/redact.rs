@@ -117,8 +117,9 @@ pub fn without_literals(text: &str) -> String {
 /// The parts of a text that [`redact`] removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Removed {
+    /// The literals, and the unquoted values of an application's own settings.
     Literals,
-    /// The literals, the comments, and the unquoted values of an application's own settings.
+    /// These and the comments.
     Values,
 }
 
@@ -148,7 +149,7 @@ fn redact(text: &str, lexer: Lexer<'_>, removed: Removed) -> String {
         let is_hidden = match token.kind {
             Tk::String | Tk::Bits | Tk::Integer | Tk::Decimal => true,
             Tk::QuotedName if expects_password(before) => true,
-            Tk::Word | Tk::QuotedName | Tk::Keyword(_) => removed == Removed::Values && expects_custom_setting(before),
+            Tk::Word | Tk::QuotedName | Tk::Keyword(_) => expects_custom_setting(before, text),
             _ => false,
         };
         if is_hidden {
@@ -167,12 +168,13 @@ fn expects_password(before: &[Token]) -> bool {
 }
 
 /// Whether these tokens end like `SET LOCAL app.tenant =`. The word that follows is a string, although it has no quotes.
-fn expects_custom_setting(before: &[Token]) -> bool {
+fn expects_custom_setting(before: &[Token], text: &str) -> bool {
     let Some((assignment, mut rest)) = before.split_last() else { return false };
     if !matches!(assignment.kind, Tk::Eq | Tk::Keyword(Kw::To)) {
         return false;
     }
-    let mut is_qualified = false;
+    // The dot may be inside a quoted name.
+    let mut is_qualified = rest.last().is_some_and(|name| name.kind == Tk::QuotedName && name.text(text).contains('.'));
     while let [qualifier @ .., Token { kind: Tk::Dot, .. }, _] = rest {
         is_qualified = true;
         rest = qualifier;
@@ -193,6 +195,7 @@ mod tests {
             ("SELECT a /* open", "SELECT a …"),
             ("SELECT a /* b */ 'open", "SELECT a …"),
             ("SET LOCAL app.a.b = first; SET app.c TO \"B\"", "SET LOCAL app.a.b = $1; SET app.c TO $2"),
+            ("SET \"app.a\" = first; SET \"TimeZone\" = utc", "SET \"app.a\" = $1; SET \"TimeZone\" = utc"),
             ("SET work_mem = DEFAULT; SELECT t.a = b", "SET work_mem = DEFAULT; SELECT t.a = b"),
         ] {
             let text = StatementText::new(text);
@@ -206,6 +209,7 @@ mod tests {
     #[test]
     fn only_the_form_of_pg_stat_statements_keeps_comments_and_is_cut() {
         assert_eq!(without_literals("SELECT /* a */ 1 -- b"), "SELECT /* a */ $1 -- b");
+        assert_eq!(without_literals("SET app.tenant = first"), "SET app.tenant = $1");
         let long = format!("SELECT {}last", "a, ".repeat(MAX_WHOLE_BYTES));
         assert_eq!(without_literals(&long).len(), PREFIX_BYTES + "…".len());
         assert_eq!(StatementText::new(long.as_str()).show(Disclosure::WithoutValues), long);
