@@ -70,7 +70,7 @@ mod tests {
         let secret = Secret::new("token");
         let mut incoming = incoming_calls(listener, &secret);
         let mut connections = Vec::new();
-        for number in 0..MAX_WAITING + 2 {
+        for number in 0..10 * MAX_WAITING {
             let mut caller = TcpStream::connect(address).await.unwrap();
             caller.write_all(b"P").await.unwrap();
             let served = incoming.next().await.unwrap().unwrap();
@@ -82,7 +82,7 @@ mod tests {
         }
         for (number, (caller, served)) in connections.iter_mut().enumerate() {
             let is_open = served.write_all(b"x").await.is_ok();
-            assert_eq!(is_open, number != 1, "connection {number}");
+            assert_eq!(is_open, number == 0 || number >= 9 * MAX_WAITING, "connection {number}");
             assert_eq!(caller.read_u8().await.is_ok(), is_open, "connection {number}");
         }
     }

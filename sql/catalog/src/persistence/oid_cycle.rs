@@ -107,11 +107,11 @@ mod tests {
 
     #[test]
     fn a_cycle_takes_the_longest_gaps() {
-        let close = (0..2 * MAX_RANGES as Oid).map(|number| FIRST_USER_OID + 2 * number);
+        let close = (0..10 * MAX_RANGES as Oid).map(|number| FIRST_USER_OID + 2 * number);
         let cycle = OidCycle::around(1, close.chain([10, 1_000_000, 1_000_000, CYCLE_END + 5]).collect());
         assert_eq!(cycle.ranges.len(), MAX_RANGES);
         assert_eq!(cycle.ranges[0], FIRST_USER_OID + 1..FIRST_USER_OID + 2);
-        let after_close = FIRST_USER_OID + 4 * MAX_RANGES as Oid - 1;
+        let after_close = FIRST_USER_OID + 20 * MAX_RANGES as Oid - 1;
         assert_eq!(cycle.ranges[MAX_RANGES - 2..], [after_close..1_000_000, 1_000_001..CYCLE_END]);
         let row = Object::OidCycle(cycle.clone()).encode().unwrap();
         assert_eq!(OidCycle::of_row(Some(&row)).unwrap(), cycle);

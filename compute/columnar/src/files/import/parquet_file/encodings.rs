@@ -7,7 +7,7 @@ use super::invalid;
 use super::thrift::{varint, zigzag};
 
 /// The most values in a block of deltas. Writers use a few hundred.
-const MAX_BLOCK_VALUES: u64 = 1 << 20;
+pub(super) const MAX_BLOCK_VALUES: u64 = 1 << 20;
 
 pub(super) fn ends_early() -> SqlError {
     invalid("A page ends early.")

@@ -15,7 +15,7 @@ use super::{beyond_limit, invalid, schema};
 /// The first request reads this much of a file's end: most footers, and all of a small file.
 const TAIL_BYTES: u64 = 256 << 10;
 /// Longest footer.
-const MAX_FOOTER_BYTES: u64 = 64 << 20;
+pub(super) const MAX_FOOTER_BYTES: u64 = 64 << 20;
 /// The length of the footer and the signature, which follow it.
 const TRAILER_BYTES: u64 = 8;
 

@@ -14,8 +14,11 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPrope
 use super::super::tests::Bed;
 use super::budget::{Budget, MAX_PIECE_BYTES};
 use super::codec::Codec;
+use super::encodings::MAX_BLOCK_VALUES;
 use super::expansion::Meter;
+use super::footer::MAX_FOOTER_BYTES;
 use super::schema::{MAX_DEPTH, MAX_ELEMENTS};
+use super::thrift::MAX_SKIPPED_DEPTH;
 use super::*;
 use crate::tests::try_run;
 
@@ -96,6 +99,7 @@ fn a_page_is_charged_for_the_entries_that_it_repeats() {
     let entries = [&[1, 0, 0, 0, b'x'][..], &(1_u32 << 20).to_le_bytes(), &[b'x'; 1 << 20]].concat().into();
     let dictionary = Page::DictionaryPage { buf: entries, num_values: 2, encoding: Encoding::PLAIN, is_sorted: false };
     assert!(meter.measure(&dictionary).unwrap().is_none());
+    // The 2048 long entries of a piece are 128 times its limit.
     for (entry, fewer_rows) in [(0, None), (1, Some(2))] {
         let page = Page::DataPage {
             buf: [&[1][..], &run(100_000, entry)].concat().into(),
@@ -229,7 +233,19 @@ fn a_footer_is_bounded_in_depth_and_in_what_it_expands_to() {
     let wide = |name: &str, count| without_rows([vec![group(name, count)], vec![leaf(); count]].concat(), &[]);
     let with = |field, value| without_rows(vec![group("", 1), leaf()], &[(field, value)]);
     let endless = |kind: u8| Thrift(9, [vec![0xf0 | kind], varint(MOST as u64)].concat());
+    let structs = |depth: usize| Thrift(12, [vec![0x1c; depth - 1], vec![0; depth]].concat());
+    // The list declares more fields than it holds. Its reader must stop at the limit, before it could notice that.
+    let declared = [vec![0xfc], varint(10 * MAX_ELEMENTS as u64), vec![0; MAX_ELEMENTS + 1]].concat();
+    let length = MAX_FOOTER_BYTES as usize + 1;
+    let mut long_footer = vec![0; length];
+    long_footer.extend((length as u32).to_le_bytes().into_iter().chain(*b"PAR1"));
+    let ten_times = [&b"PAR1"[..], &(10 * MAX_FOOTER_BYTES as u32).to_le_bytes(), b"PAR1"].concat();
     check(vec![
+        (long_footer, "54000", "footer"),
+        (ten_times, "22P04", "longer than the file"),
+        (with(99, structs(MAX_SKIPPED_DEPTH)), "0", ""),
+        (with(99, structs(MAX_SKIPPED_DEPTH + 1)), "22P04", "nested too deeply"),
+        (file(&[], &[(2, Thrift(9, declared))]), "54000", "fields"),
         (nested(MAX_DEPTH), "0", ""),
         (nested(MAX_DEPTH + 1), "22P04", "levels"),
         (nested(MAX_ELEMENTS - 2), "22P04", "levels"),
@@ -259,6 +275,7 @@ fn a_page_is_bounded_by_what_it_holds_and_not_by_what_it_declares() {
         with_pages(column(BYTES, REQUIRED), 0, &[page(Some(encoding), values, 0, body)])
     };
     let deltas = |count: usize| [varint(128), varint(4), varint(count as u64), varint(0)].concat();
+    let in_blocks_of = |values: u64| [varint(values), varint(4), varint(1), varint(0)].concat();
     let one_entry = page(None, 1, 4, &[0; 4]);
     // One row whose list has so many times the same entry.
     let long_list = |items: usize| {
@@ -280,6 +297,8 @@ fn a_page_is_bounded_by_what_it_holds_and_not_by_what_it_declares() {
         (strings(Encoding::DELTA_LENGTH_BYTE_ARRAY, 1, &deltas(1 << 40)), "22P04", "more lengths than values"),
         (strings(Encoding::DELTA_BYTE_ARRAY, 1, &[deltas(1), deltas(1 << 40)].concat()), "22P04", "more lengths"),
         (strings(Encoding::DELTA_BYTE_ARRAY, MOST, &deltas(MOST)), "54000", "too large"),
+        (strings(Encoding::DELTA_LENGTH_BYTE_ARRAY, 1, &in_blocks_of(MAX_BLOCK_VALUES + 128)), "22P04", "invalid size"),
+        (strings(Encoding::DELTA_LENGTH_BYTE_ARRAY, 1, &in_blocks_of(MAX_BLOCK_VALUES << 20)), "22P04", "invalid size"),
         (long_list(1000), "1", ""),
         (long_list(MOST), "54000", "a row"),
         (with_pages(wide_null, 0, &[page(plain, 1, 0, &with_length(run(1, 0)))]), "54000", "a row"),

@@ -13,7 +13,7 @@ use super::invalid;
 /// The bytes between two polls.
 const POLL_BYTES: usize = 64 << 10;
 /// The deepest nesting of a value that is skipped.
-const MAX_SKIPPED_DEPTH: usize = 32;
+pub(super) const MAX_SKIPPED_DEPTH: usize = 32;
 
 const TRUE: u8 = 1;
 const FALSE: u8 = 2;
