@@ -23,6 +23,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::persistence::abandoned_states::{AbandonedStates, TakenStates};
 use super::persistence::catalog_oids::{CatalogOids, OidUse, Request, TakenOids};
 use super::persistence::counter::LargeObjectOids;
 use super::persistence::object::{Object, ObjectKey, decode_row};
@@ -53,6 +54,7 @@ pub struct CatalogManager {
     large_object_oids: LargeObjectOids,
     /// Unused values for [`super::Sequence::state`]. Their high half is an OID.
     sequence_states: Mutex<std::ops::Range<u64>>,
+    abandoned_states: AbandonedStates,
     sequences: Sequences,
     transactions: TransactionNumbers,
     index_builds: IndexBuilds,
@@ -68,6 +70,7 @@ pub struct CatalogChanges {
     /// For each key, the position of its first row, and the charge of its largest one. ROLLBACK TO may bring any of them back.
     charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
     oids: TakenOids,
+    sequence_states: TakenStates,
     merged: Option<Merged>,
     pinned: Option<PinnedCatalog>,
     past: Option<Arc<PastCatalog>>,
@@ -88,17 +91,19 @@ struct Merged {
 impl CatalogChanges {
     /// How many changes there are: take it at SAVEPOINT.
     pub fn mark(&self) -> usize {
-        self.rows.len() + self.oids.count() + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
+        let taken = self.oids.count() + self.sequence_states.count();
+        self.rows.len() + taken + self.temporary.as_ref().map_or(0, |temporary| temporary.changes())
     }
 
     /// Forgets the changes after a mark, and returns the OIDs that they have taken. The store must have rolled them back.
     pub fn rollback_to(&mut self, mut mark: usize) {
         self.oids.rollback_to(mark);
+        self.sequence_states.rollback_to(mark);
         if let Some(temporary) = &mut self.temporary {
             temporary.rollback_to(mark);
             mark -= temporary.changes();
         }
-        mark -= self.oids.count();
+        mark -= self.oids.count() + self.sequence_states.count();
         if mark < self.rows.len() {
             for (key, _) in self.rows.drain(mark..) {
                 if self.charges.get(&key).is_some_and(|(first, _)| *first >= mark) {
@@ -191,6 +196,7 @@ impl CatalogManager {
             index_builds: IndexBuilds::default(),
             analyses: Analyses::default(),
             sequence_states: Mutex::default(),
+            abandoned_states: AbandonedStates::default(),
             temporary: TemporaryRegistry::default(),
             cached: ReadMostly::default(),
             reading_statistics: Mutex::default(),
@@ -393,6 +399,17 @@ impl CatalogManager {
         let first = u64::from(self.allocate_oid()?) << Oid::BITS;
         *self.sequence_states.lock() = first + 1..first + (1 << Oid::BITS);
         Ok(first)
+    }
+
+    /// Notes that a transaction is about to give a permanent sequence a new state. If that is rolled back, the state's row is deleted later.
+    pub fn note_sequence_state(&self, changes: &mut CatalogChanges, state: u64) {
+        let mark = changes.mark();
+        changes.sequence_states.add(state, mark, &self.abandoned_states);
+    }
+
+    /// Deletes some rows of states that have been rolled back. It must be called once for each new state, and may wait.
+    pub fn delete_abandoned_states(&self, catalog: &Catalog, interrupt: &Arc<Interrupt>) -> Result<()> {
+        self.abandoned_states.delete_batch(&*self.store, catalog.counters(), interrupt)
     }
 
     /// The state that the sessions share about their temporary objects.

@@ -148,11 +148,23 @@ impl DdlTransaction<'_> {
         let oid = self.allocate_oid_in(schema)?;
         let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
         let owner = table.map_or(self.context.creator, |table| table.owner);
-        // An earlier sequence may have left a position under this OID.
-        let may_be_reused = !self.is_temporary(schema) && self.context.changes.lock().has_reused_oids();
-        let state = if may_be_reused { self.context.manager.allocate_sequence_state()? } else { u64::from(oid) };
+        let state = if self.is_temporary(schema) { u64::from(oid) } else { self.new_sequence_state(Some(oid))? };
         self.put(Object::Sequence(Sequence { oid, schema, name, owner, state, ..sequence }))?;
         Ok(oid)
+    }
+
+    /// A [`Sequence::state`] for a permanent sequence. A new sequence gives its `oid`, which serves unless an earlier sequence may have
+    /// left a position under it.
+    pub fn new_sequence_state(&self, oid: Option<Oid>) -> Result<u64> {
+        let manager = self.context.manager;
+        manager.delete_abandoned_states(&self.catalog, self.context.transaction.interrupt())?;
+        let may_be_reused = self.context.changes.lock().has_reused_oids();
+        let state = match oid {
+            Some(oid) if !may_be_reused => u64::from(oid),
+            _ => manager.allocate_sequence_state()?,
+        };
+        manager.note_sequence_state(&mut self.context.changes.lock(), state);
+        Ok(state)
     }
 
     /// The sequence of a serial or identity column, before its table exists.

@@ -1,5 +1,6 @@
 //! Rows of the catalog tree, and the counters stored in it.
 
+pub(crate) mod abandoned_states;
 pub(crate) mod catalog_oids;
 pub(crate) mod counter;
 pub(crate) mod datum_codec;

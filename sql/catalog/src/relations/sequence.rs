@@ -25,8 +25,7 @@ use crate::{Oid, Sequence};
 const FIRST_BLOCK: u64 = 32;
 /// Values reserved at most.
 const LAST_BLOCK: u64 = 4096;
-/// The states beyond which all idle ones are forgotten. A sequence that is rolled back keeps its stored position, so nothing else
-/// would free its state.
+/// The states beyond which all idle ones are forgotten. Nothing else frees the state of a sequence that has a stored position.
 const MAX_STATES: usize = if cfg!(test) { 1 << 8 } else { 1 << 16 };
 
 /// Shared state of one sequence.
@@ -416,7 +415,7 @@ pub fn key(sequence: &Sequence) -> [u8; 9] {
     key_of(sequence.state)
 }
 
-fn key_of(state: u64) -> [u8; 9] {
+pub(crate) fn key_of(state: u64) -> [u8; 9] {
     let mut key = [b's'; 9];
     key[1..].copy_from_slice(&state.to_be_bytes());
     key

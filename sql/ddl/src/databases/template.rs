@@ -97,6 +97,6 @@ fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence) -> Result<(
     let (store, sequences, counters) =
         (&**work.context.manager.store(), work.context.manager.sequences(), work.catalog.counters());
     let position = sequences.position(store, counters, sequence)?;
-    sequence.state = work.context.manager.allocate_sequence_state()?;
+    sequence.state = work.new_sequence_state(None)?;
     sequences.prepare(store, counters, sequence, position)
 }

@@ -157,7 +157,7 @@ impl DdlTransaction<'_> {
     pub fn move_sequence(&mut self, sequence: &Sequence, position: SequencePosition) -> Result<()> {
         let state = match self.is_temporary(sequence.schema) {
             true => u64::from(self.allocate_oid_in(sequence.oid)?),
-            false => self.require_primary().and_then(|()| self.context.manager.allocate_sequence_state())?,
+            false => self.require_primary().and_then(|()| self.new_sequence_state(None))?,
         };
         let moved = Sequence { state, ..sequence.clone() };
         if self.is_temporary(sequence.schema) {

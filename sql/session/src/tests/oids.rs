@@ -49,6 +49,33 @@ fn a_sequence_with_a_reused_oid_begins_at_its_start() {
     assert_eq!(query(session, "CREATE SEQUENCE s; SELECT nextval('s'), 's'::regclass::oid"), first);
 }
 
+#[test]
+fn the_positions_of_sequences_that_are_rolled_back_are_deleted() {
+    use alluvium_base::store::{Direction, KeyRange, TransactionOptions};
+
+    let session = &mut connect(&server_with_clock(Arc::new(|| 0)));
+    run(session, "CREATE SEQUENCE restarted; SELECT setval('restarted', 7)");
+    run(session, "BEGIN; CREATE SEQUENCE kept; SELECT setval('kept', 70)");
+    for _ in 0..320 {
+        run(
+            session,
+            "SAVEPOINT a; CREATE SEQUENCE s; SELECT nextval('s'); ALTER SEQUENCE restarted RESTART; ROLLBACK TO a; RELEASE a",
+        );
+    }
+    run(session, "COMMIT");
+    for _ in 0..320 {
+        run(session, "BEGIN; CREATE SEQUENCE s; SELECT nextval('s'); ALTER SEQUENCE kept RESTART; ROLLBACK");
+    }
+    let server = restarted(session);
+    assert_eq!(run(&mut connect(&server), "SELECT nextval('restarted'), nextval('kept')"), ["8|71"]);
+    let transaction = server.store.begin(TransactionOptions::default(), Arc::default()).unwrap();
+    let statement = transaction.begin_statement_at_newest().unwrap();
+    let counters = server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap().counters();
+    let mut cursor = statement.scan(counters, KeyRange::prefix(b"s".to_vec().into()), Direction::Forward).unwrap();
+    let rows = std::iter::from_fn(|| cursor.advance().unwrap().then_some(())).count();
+    assert!((2..70).contains(&rows), "{rows} positions");
+}
+
 /// Another server on the store of a session, as after a restart.
 fn restarted(session: &Session) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();

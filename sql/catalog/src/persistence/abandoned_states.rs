@@ -1,0 +1,68 @@
+//! The stored positions of sequences whose creation or restart has been rolled back.
+//!
+//! A position is written outside its transaction, so a rollback leaves its row in the counters tree. A rollback must not wait for the
+//! log, so it only queues the [state](crate::Sequence::state). A later transaction that takes a new state deletes the rows. No state is
+//! given out twice, so a queued one can never belong to a sequence again. A restart forgets the queue, and its rows stay.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_storage::TreeId;
+use parking_lot::Mutex;
+
+use crate::relations::sequence::key_of;
+
+/// The rows that one commit deletes. Fewer than these wait for more.
+const BATCH: usize = 64;
+
+/// The states of one store whose rows are to be deleted. There are at most [`BATCH`] more than transactions have held at one time.
+#[derive(Clone, Default)]
+pub(crate) struct AbandonedStates(Arc<Mutex<Vec<u64>>>);
+
+/// The states that a transaction has taken. Dropping it abandons none, because its commit may have succeeded.
+#[derive(Default)]
+pub(crate) struct TakenStates {
+    /// Each with the transaction's mark before it was taken.
+    states: Vec<(usize, u64)>,
+    queue: Option<AbandonedStates>,
+}
+
+impl AbandonedStates {
+    /// Deletes one batch of rows in a transaction of its own, if there are so many.
+    pub fn delete_batch(&self, store: &dyn Store, counters: TreeId, interrupt: &Arc<Interrupt>) -> Result<()> {
+        let batch = {
+            let mut states = self.0.lock();
+            let Some(rest) = states.len().checked_sub(BATCH) else { return Ok(()) };
+            states.split_off(rest)
+        };
+        let delete = || {
+            let transaction = store.begin(TransactionOptions::default(), interrupt.clone())?;
+            let statement = transaction.begin_statement_at_newest()?;
+            batch.iter().try_for_each(|state| statement.delete(counters, &key_of(*state)))?;
+            statement.finish();
+            transaction.commit().map(drop)
+        };
+        delete().inspect_err(|_| self.0.lock().extend(&batch))
+    }
+}
+
+impl TakenStates {
+    /// Their number. It is a part of the transaction's mark, so a later savepoint has a higher mark than any of them.
+    pub fn count(&self) -> usize {
+        self.states.len()
+    }
+
+    /// Notes a new state.
+    pub fn add(&mut self, state: u64, mark: usize, queue: &AbandonedStates) {
+        self.queue.get_or_insert_with(|| queue.clone());
+        self.states.push((mark, state));
+    }
+
+    /// Abandons those that were taken since a mark.
+    pub fn rollback_to(&mut self, mark: usize) {
+        let Some(queue) = &self.queue else { return };
+        let earlier = self.states.partition_point(|(taken_at, _)| *taken_at < mark);
+        queue.0.lock().extend(self.states.drain(earlier..).map(|(_, state)| state));
+    }
+}
