@@ -390,6 +390,30 @@ fn statements_reach_other_threads_only_by_a_handoff() {
 }
 
 #[test]
+fn arrays_and_rows_are_made_by_the_builder() {
+    const EXCUSED: [&str; 11] = [
+        // The builder itself.
+        "sql/types/src/value/",
+        "sql/types/src/data_type/row_type.rs",
+        // Values that exist already. One that was stored under a larger memory limit must stay readable.
+        "sql/types/src/codec/",
+        "sql/types/src/collation/mod.rs",
+        "sql/types/src/functions/documents/sql_json/table.rs",
+        "sql/executor/src/spill/codec.rs",
+        "sql/plpgsql/src/trigger.rs",
+        // Values that the catalog, the samples or the dimensions of a cube bound.
+        "sql/catalog/src/system/",
+        "sql/ddl/src/trigger/event/journal.rs",
+        "sql/session/src/monitoring/advisor/mod.rs",
+        "sql/types/src/functions/extensions/cube/functions.rs",
+    ];
+    let is_excused = |path: &str| is_test(path) || EXCUSED.iter().any(|start| path.starts_with(start));
+    let is_unchecked = |text: &str| text.contains("Array::unchecked") || text.contains("Record::unchecked");
+    let offenders = texts(&[".rs"]).into_iter().filter(|(path, text)| is_unchecked(text) && !is_excused(path));
+    report("a new array or row is made by `Parts`", &offenders.map(|(path, _)| path).collect::<Vec<_>>());
+}
+
+#[test]
 fn one_version_of_what_crosses_crates() {
     let lock = read("Cargo.lock");
     let mut versions = BTreeMap::<&str, usize>::new();

@@ -8,7 +8,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::containers::assign::{array_assignment, member_assignment};
-use alluvium_types::{Array, BaseType, DataType, Datum, Parts, Row, RowType};
+use alluvium_types::{BaseType, DataType, Datum, Parts, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
 use crate::expression::in_query;
@@ -247,8 +247,8 @@ fn with_member(document: &Datum, steps: &[Step<'_>], (value, from): Typed, eval:
         Step::Index((key, data_type)) => convert(key.clone(), *data_type, DataType::TEXT, eval),
         _ => Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "jsonb subscript does not support slices")),
     };
-    let path = Array::one_dimensional(DataType::TEXT, steps.iter().map(key).collect::<Result<_>>()?);
-    let arguments = [document.clone(), Datum::Array(Arc::new(path)), convert(value, from, DataType::JSONB, eval)?];
+    let path = Parts::collect(steps.iter().map(key))?.into_list(DataType::TEXT);
+    let arguments = [document.clone(), path, convert(value, from, DataType::JSONB, eval)?];
     member_assignment().call(eval, &arguments, &[DataType::JSONB, DataType::array_of(BaseType::Text), DataType::JSONB])
 }
 

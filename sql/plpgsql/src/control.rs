@@ -7,7 +7,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{
     CASE_FIELD, PlBlock, PlHandler, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId,
 };
-use alluvium_types::{Array, DataType, Datum, Record, Row};
+use alluvium_types::{DataType, Datum, Parts, Row};
 
 use crate::Rows;
 use crate::convert::NULL;
@@ -92,7 +92,7 @@ impl Interpreter<'_> {
                 }
                 other => {
                     let column = OutputColumn::new(CASE_FIELD, data_type);
-                    *other = Record::datum(&self.instance.shape_of(&[column]), vec![value]);
+                    *other = Parts::of(vec![value])?.into_record(&self.instance.shape_of(&[column]))?;
                 }
             }
         }
@@ -236,9 +236,7 @@ impl Interpreter<'_> {
                 None => return Ok(false),
                 Some(part) if slice == 0 => (part[0].clone(), element),
                 Some(part) => {
-                    let part =
-                        Array { element: array.element, dimensions: dimensions.to_vec(), elements: part.to_vec() };
-                    (Datum::Array(Arc::new(part)), data_type.beneath())
+                    (Parts::concat([part])?.into_array(array.element, dimensions.to_vec()), data_type.beneath())
                 }
             };
             this.assign_element(targets, value).map(|()| true)

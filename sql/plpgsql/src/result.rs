@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_executor::table::check_domain;
 use alluvium_syntax::ast::{PlQueryId, PlResult, PlRows};
-use alluvium_types::{DataType, Datum, Parts, Record, Row, RowType};
+use alluvium_types::{DataType, Datum, Parts, Row, RowType};
 
 use crate::RoutineKind;
 use crate::convert::{check_structure, convert, fields_of, fit_row};
@@ -109,7 +109,9 @@ impl Interpreter<'_> {
                     return Err(self.unassigned(only.target.variable));
                 }
                 match (&value.0, self.row_type) {
-                    (Datum::Null, Some(row_type)) => Record::datum(row_type, vec![Datum::Null; row_type.columns.len()]),
+                    (Datum::Null, Some(row_type)) => {
+                        Parts::of(vec![Datum::Null; row_type.columns.len()])?.into_record(row_type)?
+                    }
                     _ if is_variable => self.as_result(value, "wrong record type supplied in RETURN NEXT")?,
                     _ => self.as_result(value, WRONG_RECORD)?,
                 }

@@ -1,11 +1,9 @@
 //! The variables of trigger functions.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError};
 use alluvium_executor::{SystemColumn, TriggerCall};
 use alluvium_syntax::ast::{PlTarget, PlVariableId};
-use alluvium_types::{Array, BaseType, DataType, Datum, Record};
+use alluvium_types::{BaseType, DataType, Datum, Parts, Record};
 
 use crate::program::RoutineKind;
 use crate::{Host, Instance, Program};
@@ -53,8 +51,9 @@ impl Instance {
         let row_type =
             self.slots[first].row_type.as_ref().filter(|known| known.columns.len() == call.row_type.columns.len());
         let row_type = row_type.ok_or_else(|| SqlError::internal("the row of a trigger is not of its table's type"))?;
-        let row =
-            |values: Option<&[Datum]>| values.map_or(Datum::Null, |values| Record::datum(row_type, values.to_vec()));
+        let row = |values: Option<&[Datum]>| {
+            values.map_or(Datum::Null, |values| Record::unchecked(row_type, values.to_vec()))
+        };
         (values[0], values[1]) = (row(call.new), row(call.old));
         for (at, (name, _)) in (2..).zip(TRIGGER_VARIABLES) {
             if self.program.is_read[first + at] {
@@ -82,10 +81,6 @@ fn variable(name: &str, call: &TriggerCall<'_>, host: &dyn Host) -> Result<Datum
         "tg_table_schema" => host.catalog()?.schema_name(table.schema).map_or(Datum::Null, Datum::text),
         "tg_nargs" => Datum::Int4(trigger.arguments.len() as i32),
         _ if trigger.arguments.is_empty() => Datum::Null,
-        _ => {
-            let elements: Vec<_> = trigger.arguments.iter().map(Datum::text).collect();
-            let dimensions = vec![(elements.len() as u32, 0)];
-            Datum::Array(Arc::new(Array { element: DataType::TEXT, dimensions, elements }))
-        }
+        _ => Parts::collect(trigger.arguments.iter().map(Datum::text).map(Ok))?.into_vector(DataType::TEXT),
     })
 }

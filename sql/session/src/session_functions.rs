@@ -26,7 +26,7 @@ use alluvium_types::functions::system::large_object::is_large_object_function;
 use alluvium_types::functions::system::replication::{ReplicationFunction, SlotEntry};
 use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
-use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
+use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, TypeLookup};
 
 use super::transactions::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext};
@@ -105,7 +105,7 @@ impl SessionFunctions for SessionContext {
                     path.insert(usize::from(temporary), "pg_catalog".to_owned());
                 }
                 let elements: Vec<_> = path.into_iter().map(Datum::text).collect();
-                Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::NAME, elements))))
+                Ok(Parts::of(elements)?.into_list(DataType::NAME))
             }
             (F::Version, []) => Ok(Datum::text(format!(
                 "PostgreSQL {} (Alluvium {})",
@@ -208,8 +208,7 @@ impl SessionFunctions for SessionContext {
             (F::InetServerAddr, []) => Ok(Inet::with_port(&self.activity.server).0.map_or(Datum::Null, Datum::Inet)),
             (F::InetServerPort, []) => Ok(Inet::with_port(&self.activity.server).1.map_or(Datum::Null, Datum::Int4)),
             (F::PgBlockingPids, [Datum::Int4(process)]) => {
-                let array = Array::one_dimensional(DataType::INT4, self.blockers_of(*process));
-                Ok(Datum::Array(Arc::new(array)))
+                Ok(Parts::of(self.blockers_of(*process))?.into_list(DataType::INT4))
             }
             (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) if &**class == "pg_largeobject" => {
                 self.large_object_comment(*oid)

@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use alluvium_types::text::quote_identifier;
-use alluvium_types::{Array, DataType, Datum};
+use alluvium_types::{DataType, Datum, Parts};
 
 use super::privilege_functions::{listed_oid, named_database};
 use crate::system::{DEFAULT_TABLESPACE, TABLESPACES};
@@ -126,5 +126,5 @@ fn default_acl(kind: &str, owner: Oid, catalog: &Catalog) -> Result<Datum> {
     let owner = catalog.role(owner).map_or_else(|| owner.to_string(), |role| quote_identifier(&role.name));
     let lists = [("", public), (owner.as_str(), own)].into_iter().filter(|(_, letters)| !letters.is_empty());
     let items = lists.map(|(grantee, letters)| Datum::text(format!("{grantee}={letters}/{owner}")));
-    Ok(Datum::Array(Array::one_dimensional(DataType::TEXT, items.collect()).into()))
+    Ok(Parts::collect(items.map(Ok))?.into_list(DataType::TEXT))
 }

@@ -1,10 +1,8 @@
 //! The identity of an object, as `pg_identify_object` and event triggers show it. It depends on no search path.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 use alluvium_types::text::quote_identifier;
-use alluvium_types::{Array, DataType, Datum};
+use alluvium_types::{DataType, Datum, Parts};
 
 use super::address::{Address, Found};
 use crate::system::derived_oid;
@@ -83,7 +81,7 @@ impl Address<'_> {
             [found.own_schema(self.class), found.name.as_deref()].map(|name| name.map(quote_identifier));
         let fields =
             [Some(found.kind), schema, name, Some(found.text)].map(|field| field.map_or(Datum::Null, Datum::text));
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::TEXT, fields.into()))))
+        Ok(Parts::of(fields.into())?.into_list(DataType::TEXT))
     }
 
     /// The object's identity, if it exists. All names come from `catalog`, so a running DDL statement may ask.

@@ -12,7 +12,7 @@ use alluvium_syntax::VisitorMut;
 use alluvium_syntax::ast::{Annotation, Expr, ExprKind, FromItem, Ident, Literal, TypedValue};
 use alluvium_types::cast::{CastContext, can_cast, is_immutable};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{Array, BaseType, DataType, Datum, Record, text};
+use alluvium_types::{BaseType, DataType, Datum, Parts, text};
 
 use super::{Definition, Dependency, UniqueNames, annotations, constant, identity};
 use crate::persistence::object::Object;
@@ -100,10 +100,8 @@ impl TypeChange {
         let record = match old {
             Datum::Record(record) => record,
             Datum::Array(array) if data_type.base == BaseType::Record => {
-                let elements =
-                    array.elements.iter().map(|item| self.value(item, array.element)).collect::<Result<_>>()?;
-                let dimensions = array.dimensions.clone();
-                return Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions, elements })));
+                let elements = Parts::collect(array.elements.iter().map(|item| self.value(item, array.element)))?;
+                return Ok(elements.into_array(array.element, array.dimensions.clone()));
             }
             other => return Ok(other.clone()),
         };
@@ -118,8 +116,7 @@ impl TypeChange {
             Some((from, field)) if *from == to => self.value(field, to),
             Some((from, field)) => self.converted(field, *from, to),
         };
-        let fields = self.now.attributes(object).into_iter().flatten().map(field).collect::<Result<_>>()?;
-        Ok(Record::datum(&row_type, fields))
+        Parts::collect(self.now.attributes(object).into_iter().flatten().map(field))?.into_record(&row_type)
     }
 
     /// A field whose attribute has a new type. 0A000 if that is a domain, whose checks cannot run here.

@@ -1,7 +1,5 @@
 //! `pg_statistic_ext`, `pg_statistic_ext_data`, `pg_stats_ext` and `pg_stats_ext_exprs`.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 use alluvium_types::{Array, DataType, Datum, text};
 
@@ -70,7 +68,7 @@ fn by_combination(found: &ExtendedStatistics, element: DataType, width: Option<u
         return Datum::Null;
     }
     let dimensions = [found.common.len()].into_iter().chain(width).map(|length| (length as u32, 1)).collect();
-    Datum::Array(Arc::new(Array { element, dimensions, elements }))
+    Array::unchecked(element, dimensions, elements)
 }
 
 fn common_values(context: &SystemContext<'_>, found: &ExtendedStatistics) -> Result<Datum> {

@@ -88,8 +88,7 @@ fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows)
         let installed = context.catalog.extension_named(name);
         let fixed = (!relocatable).then_some("pg_catalog");
         let required = requires.iter().map(|required| Datum::text(required.name)).collect();
-        let required =
-            (!requires.is_empty()).then(|| Datum::Array(Array::one_dimensional(DataType::NAME, required).into()));
+        let required = (!requires.is_empty()).then(|| Array::unchecked_list(DataType::NAME, required));
         row!(rows,
             name: *name, version: *version, installed: installed.is_some(), superuser: true,
             trusted: *trusted, relocatable: *relocatable, schema: fixed, requires: required, comment: *comment);

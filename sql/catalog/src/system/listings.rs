@@ -110,8 +110,7 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
     if elements.is_empty() {
         return Datum::Null;
     }
-    let dimensions = vec![(elements.len() as u32, 1)];
-    Datum::Array(Array { element: element.bare(), dimensions, elements }.into())
+    Array::unchecked_list(element.bare(), elements)
 }
 
 /// Only of columns that the reader may read in all rows: the values are the tables' own.

@@ -199,7 +199,7 @@ impl<T: ToDatum> ToDatum for Option<T> {
 /// An array of one dimension; the vectors of the catalog begin at 0.
 fn array(element: DataType, lower_bound: i32, elements: Vec<Datum>) -> Datum {
     let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as u32, lower_bound)] };
-    Datum::Array(Arc::new(Array { element, dimensions, elements }))
+    Array::unchecked(element, dimensions, elements)
 }
 
 /// `text[]`

@@ -40,15 +40,13 @@ pub(super) fn element_statistics(data_type: DataType, values: &[&Datum]) -> Opti
 
 #[cfg(test)]
 mod tests {
-    use alluvium_types::Array;
-
     use super::*;
 
     #[test]
     fn the_elements_that_are_counted_and_kept_are_bounded() {
         let array = |count: u32| {
             let elements = (0..count.cast_signed()).map(Datum::Int4).collect();
-            Datum::Array(Array { element: DataType::INT4, dimensions: vec![(count, 1)], elements }.into())
+            alluvium_types::Parts::of(elements).unwrap().into_list(DataType::INT4)
         };
         let (long, short) = (array(MAX_COUNTED as u32 / 2), array(1));
         let data_type = DataType { array: true, ..DataType::INT4 };

@@ -1,10 +1,8 @@
 //! Evaluation of [`CompiledExpr`].
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::{FunctionRef, Intrinsic};
-use alluvium_types::{Array, DataType, Datum, Parts, cast};
+use alluvium_types::{DataType, Datum, Parts, cast};
 use smallvec::SmallVec;
 
 use super::{Arithmetic, CompiledExpr, compare_polled};
@@ -95,11 +93,11 @@ impl CompiledExpr {
                 Ok(best)
             }
             CompiledExpr::Array { elements, element_type, nested } => {
-                let mut values = elements.iter().map(|element| element.eval(row, cx)).collect::<Result<Vec<_>>>()?;
-                for subarray in values.iter_mut().filter(|value| *nested && value.is_null()) {
-                    *subarray = array_of(Vec::new(), *element_type)?;
-                }
-                array_of(values, *element_type)
+                let evaluate = |element: &CompiledExpr| match element.eval(row, cx)? {
+                    Datum::Null if *nested => Ok(Parts::default().into_list(*element_type)),
+                    value => Ok(value),
+                };
+                array_of(Parts::collect(elements.iter().map(evaluate))?, *element_type)
             }
             CompiledExpr::Subscript { array, indexes } => subscript(array, indexes, row, cx),
             CompiledExpr::Record { fields, row_type } => {
@@ -306,33 +304,30 @@ impl Arithmetic {
 }
 
 /// ARRAY[…]: elements that are arrays make one of a dimension more. A vector of the catalog is one element.
-pub(super) fn array_of(values: Vec<Datum>, element: DataType) -> Result<Datum> {
+pub(super) fn array_of(parts: Parts, element: DataType) -> Result<Datum> {
+    let values = parts.as_slice();
     // Values of a domain over an array are elements, and not further dimensions.
     let is_array = |value: &&Datum| matches!(value, Datum::Array(inner) if !element.is_vector() && (inner.element.array || !element.array));
     let Some(Datum::Array(first)) = values.iter().find(is_array) else {
-        let dimensions = if values.is_empty() { Vec::new() } else { vec![(values.len() as u32, 1)] };
-        return Datum::Array(Arc::new(Array { element, dimensions, elements: values })).within_limits();
+        return Ok(parts.into_list(element));
     };
-    let mut dimensions = vec![(values.len() as u32, 1)];
-    dimensions.extend(&first.dimensions);
-    let inner = first.dimensions.clone();
-    let bytes = (values.len() * size_of::<Datum>()).saturating_mul(first.elements.len());
-    alluvium_base::memory::check_value_bytes(bytes)?;
-    let _reserved = alluvium_base::memory::reserve(bytes)?;
-    let mut elements = Vec::new();
+    let mut runs = Vec::with_capacity(values.len());
     for value in values {
         match value {
-            Datum::Array(array) if array.dimensions == inner => elements.extend(array.elements.iter().cloned()),
+            Datum::Array(array) if array.dimensions == first.dimensions => runs.push(&array.elements[..]),
             _ => {
                 let message = "multidimensional arrays must have array expressions with matching dimensions";
                 return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
             }
         }
     }
-    if elements.is_empty() {
-        dimensions.clear();
+    let elements = Parts::concat(runs.iter().copied())?;
+    let mut dimensions = Vec::new();
+    if !elements.is_empty() {
+        dimensions.push((values.len() as u32, 1));
+        dimensions.extend(&first.dimensions);
     }
-    Datum::Array(Arc::new(Array { element, dimensions, elements })).within_limits()
+    elements.into_array(element, dimensions).within_limits()
 }
 
 /// `array[index, …]`: NULL outside the bounds, or with another number of indexes than dimensions.

@@ -7,7 +7,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::FunctionRef;
 use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{DataType, Datum, Parts, Row};
 
 use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
@@ -199,7 +199,7 @@ impl SubqueryCode {
                     values.push(std::mem::take(&mut found[0]));
                     Ok(true)
                 })?;
-                array_of(values, *element)
+                array_of(Parts::of(values)?, *element)
             }
             _ => {
                 let mut answer = None;

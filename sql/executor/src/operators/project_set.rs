@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_types::functions::TableFunctionRef;
-use alluvium_types::{Datum, Record, Row, RowType};
+use alluvium_types::{Datum, Parts, Row, RowType};
 
 use super::scans::function_scan::{FunctionRows, start};
 use super::{Factory, Node, Operator};
@@ -62,7 +62,7 @@ impl Operator for ProjectSet {
                     (ProjectSetItemCode::Set { row_type, .. }, Some(rows)) => match rows.next().transpose()? {
                         Some(row) => {
                             any = true;
-                            element(row, row_type)
+                            element(row, row_type)?
                         }
                         None => {
                             *set = None;
@@ -81,6 +81,6 @@ impl Operator for ProjectSet {
 }
 
 /// A function of one column gives its value, others a record.
-fn element(mut row: Row, row_type: &Arc<RowType>) -> Datum {
-    if row.len() == 1 { row.pop().unwrap_or_default() } else { Record::datum(row_type, row) }
+fn element(mut row: Row, row_type: &Arc<RowType>) -> Result<Datum> {
+    if row.len() == 1 { Ok(row.pop().unwrap_or_default()) } else { Parts::of(row)?.into_record(row_type) }
 }

@@ -231,7 +231,7 @@ pub fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
         TAG_RECORD => {
             let row_type: RowType = take_json(rest)?;
             let values = row_type.columns.iter().map(|_| read_tagged(rest)).collect::<Result<Vec<_>>>()?;
-            Ok(Record::datum(&Arc::new(row_type), values))
+            Ok(Record::unchecked(&Arc::new(row_type), values))
         }
         TAG_ARRAY => {
             let element: DataType = take_json(rest)?;
@@ -240,7 +240,7 @@ pub fn read_tagged(rest: &mut &[u8]) -> Result<Datum> {
             let dimensions = dimensions.collect::<Result<Vec<_>>>()?;
             let count = take_u32(rest)?;
             let elements = (0..count).map(|_| read_tagged(rest)).collect::<Result<Vec<_>>>()?;
-            Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+            Ok(Array::unchecked(element, dimensions, elements))
         }
         tag => {
             let data_type = match tag {

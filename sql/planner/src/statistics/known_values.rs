@@ -1,7 +1,7 @@
 //! [`KnownValues`]: the evaluation of expressions for estimates. It runs only built-in functions, and an error means "unknown".
 
 use alluvium_types::functions::{EvalContext, FunctionRef, Volatility};
-use alluvium_types::{Array, DataType, Datum, cast};
+use alluvium_types::{DataType, Datum, Parts, cast};
 
 use crate::Planner;
 use crate::logical::scalar::Scalar;
@@ -54,8 +54,7 @@ impl KnownValues<'_> {
                 self.of_all(args)?.into_iter().max_by_key(Datum::as_i64)
             }
             Scalar::ArrayLiteral { elements, data_type } if !elements.first()?.data_type().array => {
-                let (element, dimensions) = (data_type.element()?, vec![(elements.len() as u32, 1)]);
-                Some(Datum::Array(Array { element, dimensions, elements: self.of_all(elements)? }.into()))
+                Some(Parts::of(self.of_all(elements)?).ok()?.into_list(data_type.element()?))
             }
             _ => None,
         }

@@ -7,7 +7,7 @@
 use alluvium_catalog::terms::{TermClass, TermSearch};
 use alluvium_catalog::{ColumnStatistics, ElementStatistics};
 use alluvium_types::functions::{FunctionRef, Intrinsic as I, Position, Volatility};
-use alluvium_types::{Array, Datum, cast};
+use alluvium_types::{Datum, Parts, cast};
 
 use super::histogram::part_below;
 use super::known_values::{KnownValues, is_callable};
@@ -67,7 +67,7 @@ impl Variable {
             Some(Datum::Null) => return Some(NEVER),
             Some(found) => cast::cast(&found, value.data_type(), element, false, known.eval).ok()?,
         };
-        let array = Datum::Array(Array { element, dimensions: vec![(1, 1)], elements: vec![value] }.into());
+        let array = Parts::of(vec![value]).ok()?.into_list(element);
         let search = TermClass::Array.search(I::Contains, &array, self.data_type, known.eval).ok()?;
         Some((self.not_null() * share_with_terms(elements, &search)).max(NEVER))
     }

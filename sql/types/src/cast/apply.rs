@@ -11,7 +11,7 @@ use crate::datetime::{
 };
 use crate::functions::EvalContext;
 use crate::json::Json;
-use crate::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, json, text};
+use crate::{BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, json, text};
 
 /// Converts a value from one type to another and fits it to the other's modifier. `explicit`: CAST syntax, which
 /// cuts text that is too long. NULL stays NULL.
@@ -44,8 +44,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
             let message = format!("array is not a valid {}", to.builtin_name());
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        let (element, elements) = (array.element, array.elements.clone());
-        return Ok(Datum::Array(Arc::new(Array { element, dimensions: vec![(elements.len() as u32, 0)], elements })));
+        return Ok(Parts::concat([&array.elements[..]])?.into_vector(array.element));
     }
     if let Some(cast) = crate::extension::Cast::of_array(from, to) {
         return (cast.convert)(value);

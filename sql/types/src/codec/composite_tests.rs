@@ -18,7 +18,7 @@ fn shape(positions: &[u16]) -> Shape {
 
 fn row(fields: &[Option<i32>]) -> Datum {
     let row_type = Arc::new(RowType::anonymous(fields.iter().map(|_| DataType::INT4)));
-    Record::datum(&row_type, fields.iter().map(|field| field.map_or(Datum::Null, Datum::Int4)).collect())
+    Record::unchecked(&row_type, fields.iter().map(|field| field.map_or(Datum::Null, Datum::Int4)).collect())
 }
 
 fn stored(value: &Datum, shape: &Shape) -> Vec<u8> {

@@ -347,7 +347,7 @@ fn take_array(reader: &mut KeyReader<'_>, element: DataType) -> Result<Datum> {
         let length = reader.take_u32().map_err(corrupted)?;
         dimensions.push((length, reader.take_i32().map_err(corrupted)?));
     }
-    Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+    Ok(Array::unchecked(element, dimensions, elements))
 }
 
 /// An element's own marker is read here: [`KeyReader::begin`] would end the direction of the column.

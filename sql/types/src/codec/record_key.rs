@@ -73,7 +73,7 @@ pub(super) fn take_record(reader: &mut KeyReader<'_>) -> Result<Datum> {
     loop {
         let position = take_u16(reader)?;
         if position == END {
-            return Ok(Record::datum(&Arc::new(RowType::anonymous(types)), values));
+            return Ok(Record::unchecked(&Arc::new(RowType::anonymous(types)), values));
         }
         types.resize(position.into(), DataType::TEXT);
         values.resize(position.into(), Datum::Null);

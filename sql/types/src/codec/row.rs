@@ -186,8 +186,7 @@ fn decode_numeric(bytes: &[u8]) -> Option<Numeric> {
 pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
     if data_type.array || matches!(data_type.base, BaseType::OidVector | BaseType::Int2Vector) {
         let element = data_type.element().unwrap_or(data_type);
-        return decode_array(element, bytes, |bytes| decode_value(element, bytes))
-            .map(|array| Datum::Array(Arc::new(array)));
+        return decode_array(element, bytes, |bytes| decode_value(element, bytes));
     }
     match data_type.base {
         BaseType::Bool => match bytes {
@@ -271,7 +270,7 @@ fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(corrupted)
 }
 
-pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Datum>) -> Result<Array> {
+pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Datum>) -> Result<Datum> {
     let short = || corrupted("array ends early");
     let (count, mut rest) = bytes.split_first().ok_or_else(short)?;
     if usize::from(*count) > Array::MAX_DIMENSIONS {
@@ -295,7 +294,7 @@ pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8
         elements.push(take_item(&mut rest)?.map_or(Ok(Datum::Null), &decode)?);
     }
     match rest {
-        [] => Ok(Array { element, dimensions, elements }),
+        [] => Ok(Array::unchecked(element, dimensions, elements)),
         _ => Err(corrupted("trailing bytes after an array")),
     }
 }

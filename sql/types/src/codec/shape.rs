@@ -109,7 +109,7 @@ pub fn decode_shaped(data_type: DataType, shape: Option<&Shape>, bytes: &[u8]) -
 
 fn decode(data_type: DataType, shape: &Shape, bytes: &[u8]) -> Result<Datum> {
     if let Some(element) = data_type.element() {
-        return Ok(Datum::Array(Arc::new(decode_array(element, bytes, |bytes| decode(element, shape, bytes))?)));
+        return decode_array(element, bytes, |bytes| decode(element, shape, bytes));
     }
     let (row_type, fields) = match shape {
         Shape::Range(subtype) => return decode_ranges(*subtype, bytes),
@@ -129,5 +129,5 @@ fn decode(data_type: DataType, shape: &Shape, bytes: &[u8]) -> Result<Datum> {
         return Err(corrupted("trailing bytes after a row"));
     }
     values.resize(row_type.columns.len(), Datum::Null);
-    Ok(Record::datum(row_type, values))
+    Ok(Record::unchecked(row_type, values))
 }

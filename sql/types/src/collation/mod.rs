@@ -64,7 +64,7 @@ impl Rule {
                     Some(Some(rule)) => rule.apply(field),
                     _ => Ok(field.clone()),
                 });
-                Ok(Record::datum(&record.row_type, fields.collect::<Result<_>>()?))
+                Ok(Record::unchecked(&record.row_type, fields.collect::<Result<_>>()?))
             }
             _ => Ok(value.clone()),
         }
@@ -80,7 +80,7 @@ impl Collator {
             Datum::Record(record) => {
                 let is_text = |of: DataType| !matches!(of.base, BaseType::Name | BaseType::InternalChar);
                 let apply = |(field, of)| if is_text(of) { self.apply(field) } else { Ok(Datum::clone(field)) };
-                Ok(Record::datum(&record.row_type, record.fields().map(apply).collect::<Result<_>>()?))
+                Ok(Record::unchecked(&record.row_type, record.fields().map(apply).collect::<Result<_>>()?))
             }
             value => Ok(match self.key(value)? {
                 Some(key) => Datum::Collated(Arc::new(Collated { key, value: value.clone(), rule: None })),
@@ -101,7 +101,7 @@ impl Collator {
 /// The size limit of values does not apply here, because the keys of partition bounds must be made where nothing can fail.
 fn make_elements(array: &Array, make: impl Fn(&Datum) -> Result<Datum>) -> Result<Datum> {
     let elements = array.elements.iter().map_polled(make).map(Result::flatten).collect::<Result<_>>()?;
-    Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions: array.dimensions.clone(), elements })))
+    Ok(Array::unchecked(array.element, array.dimensions.clone(), elements))
 }
 
 /// The declared type of the sort keys of a type's values.
@@ -120,12 +120,12 @@ pub fn plain(value: &Datum) -> Datum {
     match value {
         Datum::Collated(collated) => collated.value.clone(),
         Datum::Array(array) => map_elements(array, plain),
-        Datum::Record(record) => Record::datum(&record.row_type, record.values.iter().map(plain).collect()),
+        Datum::Record(record) => Record::unchecked(&record.row_type, record.values.iter().map(plain).collect()),
         value => value.clone(),
     }
 }
 
 pub(crate) fn map_elements(array: &Array, map: impl Fn(&Datum) -> Datum) -> Datum {
     let elements = array.elements.iter().map(map).collect();
-    Datum::Array(Arc::new(Array { element: array.element, dimensions: array.dimensions.clone(), elements }))
+    Array::unchecked(array.element, array.dimensions.clone(), elements)
 }

@@ -47,7 +47,8 @@ impl RowType {
 
 impl Record {
     /// A row of values that have been a row before, without checks. Any other row is made by [`Parts`](crate::Parts).
-    pub fn datum(row_type: &Arc<RowType>, values: Vec<Datum>) -> Datum {
+    /// `tests/repository/tidy.rs` lists the files that may call it.
+    pub fn unchecked(row_type: &Arc<RowType>, values: Vec<Datum>) -> Datum {
         debug_assert_eq!(row_type.columns.len(), values.len());
         let depth = deepest(&values).saturating_add(1);
         Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values, depth }))
@@ -55,7 +56,7 @@ impl Record {
 
     /// A row of a type as a value; 54001 when rows nest too deeply in it.
     pub(crate) fn within_depth(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
-        let row = Self::datum(row_type, values);
+        let row = Self::unchecked(row_type, values);
         check_depth(depth_of(&row)).map(|()| row)
     }
 

@@ -1,12 +1,10 @@
 //! Functions of enums: their labels in order.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 
 use super::framework::define::typed;
 use super::{EvalContext, ScalarFunction};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 const ENUM: T = T::new(BaseType::AnyEnum);
 const ARRAY: T = T::new(BaseType::AnyArray);
@@ -31,6 +29,6 @@ fn labels(context: &EvalContext, data_type: T) -> impl Iterator<Item = Datum> {
 /// The labels from one to another, both included; NULL is the first, or the last.
 fn range(context: &EvalContext, data_type: T, from: &Datum, to: &Datum) -> Result<Datum> {
     let inside = |label: &Datum| (from.is_null() || label >= from) && (to.is_null() || label <= to);
-    let labels = labels(context, data_type).filter(inside).collect();
-    Ok(Datum::Array(Arc::new(Array::one_dimensional(data_type.bare(), labels))))
+    let labels = Parts::collect(labels(context, data_type).filter(inside).map(Ok))?;
+    Ok(labels.into_list(data_type.bare()))
 }

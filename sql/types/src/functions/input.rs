@@ -1,13 +1,11 @@
 //! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info`, `to_regprocedure`, `parse_ident`, and
 //! the input functions of type modifiers.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::framework::define::{boolean, scalar, string};
 use super::{EvalContext, ScalarFunction, TableFunction};
-use crate::{Array, BaseType, DataType as T, Datum, text};
+use crate::{BaseType, DataType as T, Datum, Parts, text};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const CSTRINGS: &[T] = &[T::array_of(BaseType::Cstring)];
@@ -93,20 +91,21 @@ fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let invalid =
         || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("string is not a valid identifier: \"{whole}\""));
     let begins_word = |first: char| first.is_ascii_alphabetic() || first == '_' || !first.is_ascii();
-    let (mut parts, mut rest) = (Vec::new(), whole.trim_ascii_start());
+    let mut parts = Parts::default();
+    let mut rest = whole.trim_ascii_start();
     loop {
         let end = if rest.starts_with('"') {
             let end = quoted_length(rest).ok_or_else(|| invalid().with_detail("String has unclosed double quotes."))?;
             if end == 2 {
                 return Err(invalid().with_detail("Quoted identifier must not be empty."));
             }
-            parts.push(Datum::text(rest[1..end - 1].replace("\"\"", "\"")));
+            parts.push(Datum::text(rest[1..end - 1].replace("\"\"", "\"")))?;
             end
         } else if rest.starts_with(begins_word) {
             let end = rest
                 .find(|next: char| !begins_word(next) && !next.is_ascii_digit() && next != '$')
                 .unwrap_or(rest.len());
-            parts.push(Datum::text(rest[..end].to_ascii_lowercase()));
+            parts.push(Datum::text(rest[..end].to_ascii_lowercase()))?;
             end
         } else if rest.starts_with('.') {
             return Err(invalid().with_detail("No valid identifier before \".\"."));
@@ -121,7 +120,7 @@ fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
         match rest.strip_prefix('.') {
             Some(after) => rest = after.trim_ascii_start(),
             None if strict && !rest.is_empty() => return Err(invalid()),
-            None => return Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts)))),
+            None => return Ok(parts.into_list(T::TEXT)),
         }
     }
 }

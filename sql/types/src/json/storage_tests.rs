@@ -1,7 +1,6 @@
 //! The stored form of jsonb: random documents against `serde_json`'s tree, damaged bytes, and the bounds.
 
 use std::hash::{DefaultHasher, Hasher};
-use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use rand::rngs::StdRng;
@@ -55,7 +54,7 @@ fn hashed(document: &Jsonb) -> u64 {
 }
 
 fn texts(words: &[&str]) -> Datum {
-    Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, words.iter().map(Datum::text).collect())))
+    Array::unchecked_list(T::TEXT, words.iter().map(Datum::text).collect())
 }
 
 fn functions() -> impl Iterator<Item = &'static ScalarFunction> {

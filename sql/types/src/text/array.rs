@@ -1,7 +1,6 @@
 //! Arrays, the catalog's vectors, and records.
 
 use std::fmt::Write;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
@@ -323,11 +322,8 @@ pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -
 /// int2vector and oidvector: numbers between blanks, subscripts from 0.
 pub(super) fn parse_vector(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(DataType::new(BaseType::Oid));
-    let elements: Result<Vec<Datum>> =
-        text.split_ascii_whitespace().map(|item| poll().and_then(|()| parse(item, element, context))).collect();
-    let elements = elements?;
-    let dimensions = vec![(elements.len() as u32, 0)];
-    Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+    let elements = text.split_ascii_whitespace().map(|item| parse(item, element, context));
+    Ok(Parts::collect(elements)?.into_vector(element))
 }
 
 pub(super) fn format_vector(array: &Array, context: &EvalContext, out: &mut String) -> Result<()> {

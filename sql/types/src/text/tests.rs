@@ -35,7 +35,7 @@ fn modifiers_refuse_long_text_on_input() {
 fn text_of_nested_rows_has_a_limit() {
     let row_type = Arc::new(RowType::anonymous([DataType::RECORD]));
     let nested = |levels: usize| {
-        let value = (0..levels).fold(Datum::Null, |inner, _| Record::datum(&row_type, vec![inner]));
+        let value = (0..levels).fold(Datum::Null, |inner, _| Record::unchecked(&row_type, vec![inner]));
         to_string(&value, DataType::RECORD, &golden::context())
     };
     assert_eq!(nested(3).as_deref(), Ok(r#"("(""()"")")"#));

@@ -1,7 +1,5 @@
 //! The functions and operators of full-text search.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::{Polled, poll};
 
@@ -20,7 +18,7 @@ use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::framework::define::{array, float8, int4, jsonb, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::text::split_qualified_name;
-use crate::{Array, BaseType, DataType as T, Datum, Row};
+use crate::{Array, BaseType, DataType as T, Datum, Parts, Row};
 
 const V: T = T::new(BaseType::Tsvector);
 const Q: T = T::new(BaseType::Tsquery);
@@ -86,7 +84,7 @@ pub(crate) const OF_VECTORS: &[ScalarFunction] = &[
     scalar("ts_delete", &[V, T::TEXT], V, |_, args| delete(&args[0], &args[1..])),
     scalar("ts_delete", &[V, TEXTS], V, |_, args| delete(&args[0], &array(&args[1])?.elements)),
     scalar("ts_filter", &[V, T::array_of(BaseType::InternalChar)], V, filter),
-    scalar("tsvector_to_array", &[V], TEXTS, |_, args| Ok(list(T::TEXT, vector(&args[0])?.lexemes().map(text)))),
+    scalar("tsvector_to_array", &[V], TEXTS, |_, args| list(T::TEXT, vector(&args[0])?.lexemes().map(text))),
     scalar("array_to_tsvector", &[TEXTS], V, of_array),
     scalar("ts_rank", &[V, Q], T::FLOAT4, |_, args| ranked(rank::by_frequency, args)),
     scalar("ts_rank", &[V, Q, T::INT4], T::FLOAT4, |_, args| ranked(rank::by_frequency, args)),
@@ -98,7 +96,7 @@ pub(crate) const OF_VECTORS: &[ScalarFunction] = &[
     scalar("ts_rank_cd", &[REALS, V, Q, T::INT4], T::FLOAT4, |_, args| ranked(rank::by_covers, args)),
     scalar("get_current_ts_config", &[], CONFIG, |context, _| objects::current(context).map(Datum::Oid)).stable(),
     scalar("ts_lexize", &[DICTIONARY, T::TEXT], TEXTS, |context, args| {
-        Ok(lexemes(objects::dictionary(oid(&args[0])?, context)?.lexizer()?.lexize(string(&args[1])?)))
+        lexemes(objects::dictionary(oid(&args[0])?, context)?.lexizer()?.lexize(string(&args[1])?))
     }),
 ];
 
@@ -145,7 +143,7 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "unnest",
         args: &[V],
         columns: &[("lexeme", T::TEXT), ("positions", T::array_of(BaseType::Int2)), ("weights", TEXTS)],
-        open: |_, args| strictly(args, || Ok(unnest(vector(&args[0])?))),
+        open: |_, args| strictly(args, || unnest(vector(&args[0])?)),
     },
     TableFunction { name: "ts_stat", args: &[T::TEXT], columns: COUNT_COLUMNS, open: statistics::count_lexemes },
     TableFunction {
@@ -184,8 +182,8 @@ fn text(lexeme: &[u8]) -> Datum {
     Datum::text(String::from_utf8_lossy(lexeme))
 }
 
-fn list(element: T, elements: impl IntoIterator<Item = Datum>) -> Datum {
-    Datum::Array(Arc::new(Array::one_dimensional(element, elements.into_iter().collect())))
+fn list(element: T, elements: impl IntoIterator<Item = Datum>) -> Result<Datum> {
+    Ok(Parts::collect(elements.into_iter().map(Ok))?.into_list(element))
 }
 
 fn of_words<'a>(words: impl Iterator<Item = (&'a [u8], Position)>) -> Result<Datum> {
@@ -342,9 +340,9 @@ pub(crate) fn filtered(dictionary: u32, text: &str, context: &EvalContext) -> Re
 }
 
 /// A dictionary's result as `ts_lexize` shows it.
-fn lexemes(outcome: Outcome) -> Datum {
+fn lexemes(outcome: Outcome) -> Result<Datum> {
     match outcome {
-        Outcome::Unknown => Datum::Null,
+        Outcome::Unknown => Ok(Datum::Null),
         Outcome::StopWord => list(T::TEXT, []),
         Outcome::Lexeme(word) | Outcome::Filtered(word) => list(T::TEXT, [Datum::text(word)]),
     }
@@ -370,14 +368,14 @@ fn strictly(args: &[Datum], rows: impl FnOnce() -> Result<Vec<Row>>) -> Result<F
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-fn unnest(vector: Vector<'_>) -> Vec<Row> {
+fn unnest(vector: Vector<'_>) -> Result<Vec<Row>> {
     let rows = vector.entries().map(|entry| {
         if entry.is_stripped() {
-            return vec![text(entry.lexeme), Datum::Null, Datum::Null];
+            return Ok(vec![text(entry.lexeme), Datum::Null, Datum::Null]);
         }
         let numbers = entry.positions().map(|at| Datum::Int2(at.number() as i16));
         let weights = entry.positions().map(|at| Datum::text(WEIGHTS[at.weight()].to_string()));
-        vec![text(entry.lexeme), list(T::INT2, numbers), list(T::TEXT, weights)]
+        Ok(vec![text(entry.lexeme), list(T::INT2, numbers)?, list(T::TEXT, weights)?])
     });
     rows.collect()
 }
@@ -420,14 +418,14 @@ fn debug(configuration: u32, document: &str, context: &EvalContext) -> Result<Ve
         poll()?;
         let (dictionaries, mut found) = (analyzer.dictionaries(kind), [Datum::Null, Datum::Null]);
         for dictionary in dictionaries {
-            let result = lexemes(analyzer.lexizer(*dictionary)?.lexize(token));
+            let result = lexemes(analyzer.lexizer(*dictionary)?.lexize(token))?;
             if !result.is_null() {
                 found = [Datum::Oid(*dictionary), result];
                 break;
             }
         }
         let (_, alias, description) = TOKEN_TYPES[kind as usize];
-        let all = list(DICTIONARY, dictionaries.iter().copied().map(Datum::Oid));
+        let all = list(DICTIONARY, dictionaries.iter().copied().map(Datum::Oid))?;
         rows.push([alias, description, token].into_iter().map(Datum::text).chain([all]).chain(found).collect());
     }
     Ok(rows)

@@ -78,7 +78,7 @@ pub struct Interval {
     pub microseconds: i64,
 }
 
-/// An array of any dimension, row-major.
+/// An array of any dimension, row-major. [`Parts`](crate::Parts) makes one.
 #[derive(Clone, Debug)]
 pub struct Array {
     /// Type of the elements.
@@ -86,11 +86,28 @@ pub struct Array {
     /// Length and lower bound of each dimension; empty for the empty array.
     pub dimensions: Vec<(u32, i32)>,
     pub elements: Vec<Datum>,
+    _sealed: Sealed,
 }
+
+/// A private field, which keeps other modules from making an array with a struct expression.
+#[derive(Clone, Debug)]
+struct Sealed;
 
 impl Array {
     /// Most dimensions of an array, as in PostgreSQL.
     pub const MAX_DIMENSIONS: usize = 6;
+
+    /// An array without a check of its size, and without a poll. It is for values that have passed [`Parts`](crate::Parts) before, such as
+    /// stored ones, and for those that the catalog bounds. `tests/repository/tidy.rs` lists the files that may call it.
+    pub fn unchecked(element: DataType, dimensions: Vec<(u32, i32)>, elements: Vec<Datum>) -> Datum {
+        Datum::Array(Arc::new(Self { element, dimensions, elements, _sealed: Sealed }))
+    }
+
+    /// As [`Array::unchecked`], with one dimension whose subscripts begin at 1.
+    pub fn unchecked_list(element: DataType, elements: Vec<Datum>) -> Datum {
+        let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as u32, 1)] };
+        Self::unchecked(element, dimensions, elements)
+    }
 }
 
 /// A row of values.
@@ -105,14 +122,6 @@ impl Datum {
     /// Whether it is SQL NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Datum::Null)
-    }
-}
-
-impl Array {
-    /// A one-dimensional array, subscripts from 1.
-    pub fn one_dimensional(element: DataType, elements: Vec<Datum>) -> Self {
-        let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as u32, 1)] };
-        Self { element, dimensions, elements }
     }
 }
 

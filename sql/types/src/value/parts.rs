@@ -30,9 +30,26 @@ impl Parts {
         Ok(all)
     }
 
-    /// Parts that exist already. 54000 if they are too large together.
+    /// Parts that exist already. 54000 if they are too large together, and the error of an interrupt.
     pub fn of(values: Vec<Datum>) -> Result<Self> {
+        supervision::poll()?;
         let bytes = super::limit::measure_parts(&values)?;
+        Ok(Self { values, bytes })
+    }
+
+    /// Copies of several runs of parts, one after another. Errors as for [`Parts::push`], before anything is copied.
+    pub fn concat<'a>(runs: impl IntoIterator<Item = &'a [Datum]> + Clone) -> Result<Self> {
+        let mut bytes = 0;
+        let mut count = 0;
+        for run in runs.clone() {
+            supervision::poll()?;
+            bytes += super::limit::measure_parts(run)?;
+            memory::check_value_bytes(bytes)?;
+            count += run.len();
+        }
+        let _reserved = super::limit::reserve_elements(count)?;
+        let mut values = Vec::with_capacity(count);
+        runs.into_iter().for_each(|run| values.extend_from_slice(run));
         Ok(Self { values, bytes })
     }
 
@@ -55,6 +72,11 @@ impl Parts {
         Ok(())
     }
 
+    /// The parts so far.
+    pub fn as_slice(&self) -> &[Datum] {
+        &self.values
+    }
+
     /// The number of parts.
     pub fn len(&self) -> usize {
         self.values.len()
@@ -67,12 +89,18 @@ impl Parts {
 
     /// The array of these elements. `dimensions` are as in [`Array`].
     pub fn into_array(self, element: DataType, dimensions: Vec<(u32, i32)>) -> Datum {
-        Datum::Array(Arc::new(Array { element, dimensions, elements: self.values }))
+        Array::unchecked(element, dimensions, self.values)
     }
 
     /// The one-dimensional array of these elements.
     pub fn into_list(self, element: DataType) -> Datum {
-        Datum::Array(Arc::new(Array::one_dimensional(element, self.values)))
+        Array::unchecked_list(element, self.values)
+    }
+
+    /// The array of these elements with the subscripts of `int2vector` and `oidvector`, which begin at 0 even if it is empty.
+    pub fn into_vector(self, element: DataType) -> Datum {
+        let dimensions = vec![(self.values.len() as u32, 0)];
+        self.into_array(element, dimensions)
     }
 
     /// The row of these fields. 54001 when rows nest too deeply in it.

@@ -28,6 +28,15 @@ fn no_part_is_made_after_the_one_that_exceeds_the_limit() {
 }
 
 #[test]
+fn runs_are_measured_before_they_are_copied() {
+    let run = [Datum::text("x".repeat(1 << 20)), Datum::Null];
+    assert_eq!(Parts::concat(std::iter::repeat_n(&run[..], usize::MAX)).unwrap_err().code(), "54000");
+    assert_eq!(Parts::concat([&run[1..], &run[..]]).unwrap().into_values(), [&run[1..], &run[..]].concat());
+    assert_eq!(cancelled(|| Parts::concat([&run[..]])), "57014");
+    assert_eq!(cancelled(|| Parts::of(run.to_vec())), "57014");
+}
+
+#[test]
 fn the_builder_polls_and_a_row_keeps_its_fields() {
     assert_eq!(cancelled(|| Parts::collect([Ok(Datum::Null)])), "57014");
     let row_type = Arc::new(RowType::anonymous([DataType::INT4]));

@@ -3,7 +3,6 @@
 //! It is kept only in a database with event triggers. A dropped object is identified at once, while its names are still known.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::functions::address::Address;
@@ -124,9 +123,7 @@ impl Journal {
     pub(crate) fn finish(self, statement: &Ddl) -> DdlEffects {
         let (mut named, mut others) = (Vec::new(), Vec::new());
         let optional = |text: Option<&str>| text.map_or(Datum::Null, Datum::text);
-        let array = |items: &[String]| {
-            Datum::Array(Arc::new(Array::one_dimensional(DataType::TEXT, items.iter().map(Datum::text).collect())))
-        };
+        let array = |items: &[String]| Array::unchecked_list(DataType::TEXT, items.iter().map(Datum::text).collect());
         for (object, identity) in &self.dropped {
             let is_named = self.is_named(statement, *object, identity);
             let rows = if is_named { &mut named } else { &mut others };

@@ -9,7 +9,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Alias, Expr, TypedColumn};
 use alluvium_types::functions::Overloads;
 use alluvium_types::functions::extensions::tablefunc;
-use alluvium_types::{DataType, Datum, Record, RowType};
+use alluvium_types::{DataType, Datum, Parts, RowType};
 
 use crate::binder::Binder;
 use crate::binder::calls::resolve;
@@ -132,7 +132,7 @@ impl Binder<'_> {
             && function.extension() == Some(tablefunc::EXTENSION.name)
         {
             let shape = Arc::new(RowType::anonymous(wanted.iter().map(|(_, data_type, _)| *data_type)));
-            let value = Record::datum(&shape, vec![Datum::Null; wanted.len()]);
+            let value = Parts::of(vec![Datum::Null; wanted.len()])?.into_record(&shape)?;
             args.push(Scalar::Literal { value, data_type: DataType::RECORD });
         }
         for (at, (name, data_type, null)) in wanted.into_iter().enumerate() {

@@ -132,5 +132,5 @@ impl Runner {
 }
 
 fn array(element: DataType, values: impl Iterator<Item = Datum>) -> Datum {
-    Datum::Array(Arc::new(Array::one_dimensional(element, values.collect())))
+    Array::unchecked_list(element, values.collect())
 }

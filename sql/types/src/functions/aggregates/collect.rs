@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
-use crate::{Array, BaseType, DataType, Datum};
+use crate::{Array, BaseType, DataType, Datum, Parts};
 
 /// string_agg of text or bytea: a value's own delimiter stands before it, except the first's.
 #[derive(Default)]
@@ -77,7 +77,7 @@ impl AggregateState for Elements {
             return Ok(Datum::Null);
         }
         let elements = std::mem::take(&mut self.elements);
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(self.element, elements))))
+        Ok(Parts::of(elements)?.into_list(self.element))
     }
 
     fn memory_bytes(&self) -> usize {
@@ -115,8 +115,8 @@ impl AggregateState for Arrays {
         let Some(first) = self.arrays.first().cloned() else { return Ok(Datum::Null) };
         let length = self.arrays.len() as u32;
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();
-        let elements = self.arrays.drain(..).flat_map(|array| array.elements.clone()).collect();
-        Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })).within_limits()
+        let elements = Parts::concat(std::mem::take(&mut self.arrays).iter().map(|array| &array.elements[..]))?;
+        elements.into_array(first.element, dimensions).within_limits()
     }
 
     fn memory_bytes(&self) -> usize {

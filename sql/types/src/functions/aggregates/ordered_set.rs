@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext, add_intervals, scale_interval};
 use super::aggregate;
-use crate::{Array, BaseType, DataType, Datum};
+use crate::{BaseType, DataType, Datum, Parts};
 
 /// Names of the functions that need WITHIN GROUP.
 pub const ORDERED_SET: [&str; 3] = ["mode", "percentile_cont", "percentile_disc"];
@@ -120,9 +120,8 @@ impl AggregateState for Percentile {
             return Ok(Datum::Null);
         }
         let Datum::Array(fractions) = &self.fraction else { return self.at(&self.fraction) };
-        let elements = fractions.elements.iter().map(|fraction| self.at(fraction)).collect::<Result<Vec<_>>>()?;
-        let element = self.element;
-        Ok(Datum::Array(Arc::new(Array { element, dimensions: fractions.dimensions.clone(), elements })))
+        let elements = Parts::collect(fractions.elements.iter().map(|fraction| self.at(fraction)))?;
+        Ok(elements.into_array(self.element, fractions.dimensions.clone()))
     }
 
     fn memory_bytes(&self) -> usize {

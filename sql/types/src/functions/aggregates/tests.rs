@@ -1,7 +1,5 @@
 //! The limits of aggregates whose results grow with their input.
 
-use std::sync::Arc;
-
 use super::*;
 use crate::functions::EvalContext;
 use crate::{Array, Datum};
@@ -10,7 +8,7 @@ use crate::{Array, Datum};
 fn every_growing_result_has_a_limit() {
     // Ten such values fit, with their overhead, and eleven do not.
     let text = Datum::text("x".repeat(MAX_RESULT_BYTES * 2 / 21));
-    let array = Datum::Array(Arc::new(Array::one_dimensional(DataType::TEXT, vec![text.clone()])));
+    let array = Array::unchecked_list(DataType::TEXT, vec![text.clone()]);
     for (name, args, fitting) in [
         ("string_agg", vec![text.clone(), Datum::Null], 10),
         ("array_agg", vec![text.clone()], 10),

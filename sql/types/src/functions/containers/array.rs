@@ -1,7 +1,5 @@
 //! Array functions.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 
@@ -56,8 +54,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let lower = one_dimension(from)?;
         let position = |(index, item)| same(item, &args[1]).then(|| Datum::Int4(lower + index as i32));
         let found = from.elements.iter().enumerate().map_polled(position).filter_map(Result::transpose);
-        let found = found.collect::<Result<_>>()?;
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(T::INT4, found))))
+        Ok(Parts::collect(found)?.into_list(T::INT4))
     })
     .nullable(),
     scalar("array_remove", &[ARRAY, ELEMENT], ARRAY, |_, args| {
@@ -72,10 +69,10 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
             ));
         }
         let kept = from.elements.iter().map_polled(|item| (!same(item, &args[1])).then(|| item.clone()));
-        let kept: Vec<Datum> = kept.filter_map(Result::transpose).collect::<Result<_>>()?;
+        let kept = Parts::collect(kept.filter_map(Result::transpose))?;
         let lower = from.dimensions.first().map_or(1, |dimension| dimension.1);
         let dimensions = if kept.is_empty() { Vec::new() } else { vec![(kept.len() as u32, lower)] };
-        Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions, elements: kept })))
+        Ok(kept.into_array(from.element, dimensions))
     })
     .nullable(),
     scalar("array_replace", &[ARRAY, ELEMENT, ELEMENT], ARRAY, |_, args| {
@@ -100,8 +97,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if let Some(first) = dimensions.first_mut() {
             *first = (kept, 1);
         }
-        let elements = from.elements[..kept as usize * row].to_vec();
-        Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions, elements })))
+        let elements = Parts::concat([&from.elements[..kept as usize * row]])?;
+        Ok(elements.into_array(from.element, dimensions))
     }),
     typed("array_fill", &[T::new(BaseType::AnyElement), INTEGERS], ANY, fill).nullable(),
     typed("array_fill", &[T::new(BaseType::AnyElement), INTEGERS, INTEGERS], ANY, fill).nullable(),
@@ -180,9 +177,8 @@ fn fill(_: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     }
     let dimensions = if total == 0 { Vec::new() } else { dimensions };
     let total = if dimensions.is_empty() { 0 } else { total };
-    let _reserved = crate::value::limit::reserve_elements(total as usize)?;
-    let elements = vec![args[0].clone(); total as usize];
-    Ok(Datum::Array(Arc::new(Array { element: types[0].bare(), dimensions, elements })))
+    let elements = Parts::collect(std::iter::repeat_n(args[0].clone(), total as usize).map(Ok))?;
+    Ok(elements.into_array(types[0].bare(), dimensions))
 }
 
 fn cut_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
@@ -206,7 +202,7 @@ fn same(a: &Datum, b: &Datum) -> bool {
 
 fn add(to: &Datum, element: &Datum, data_type: T, at_end: bool) -> Result<Datum> {
     match to {
-        Datum::Null => Ok(Datum::Array(Arc::new(Array::one_dimensional(data_type.bare(), vec![element.clone()])))),
+        Datum::Null => Ok(Parts::of(vec![element.clone()])?.into_list(data_type.bare())),
         to => with_element(array(to)?, element.clone(), at_end),
     }
 }
@@ -307,7 +303,6 @@ pub fn slice_function() -> FunctionRef {
 
 fn slice(args: &[Datum]) -> Result<Datum> {
     let Datum::Array(array) = &args[0] else { return Ok(Datum::Null) };
-    let empty = || Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions: vec![], elements: vec![] })));
     let bounds = args[1..].chunks_exact(4);
     let wanted = bounds.len();
     // First and last position in each dimension, from 0.
@@ -327,7 +322,7 @@ fn slice(args: &[Datum]) -> Result<Datum> {
         ranges.push(((lower - first).max(0) as usize, (upper - first).max(0) as usize));
     }
     if nothing {
-        return empty();
+        return Ok(Parts::default().into_list(array.element));
     }
     ranges.extend(array.dimensions[wanted..].iter().map(|(length, _)| (0, *length as usize - 1)));
     let inside = |number: usize| {
@@ -339,9 +334,9 @@ fn slice(args: &[Datum]) -> Result<Datum> {
         })
     };
     let elements = array.elements.iter().enumerate().filter(|(number, _)| inside(*number));
-    let elements = elements.map(|(_, element)| element.clone()).collect();
+    let elements = Parts::collect(elements.map(|(_, element)| Ok(element.clone())))?;
     let dimensions = ranges.iter().map(|(first, last)| ((last - first + 1) as u32, 1)).collect();
-    Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions, elements })))
+    Ok(elements.into_array(array.element, dimensions))
 }
 
 /// An array in which an element is searched. 42883 if it has elements without an equality.

@@ -1,14 +1,13 @@
 //! Functions that reorder an array along its first dimension, and `width_bucket` over sorted thresholds.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{array, boolean, int4, scalar};
 use crate::functions::numbers::random::up_to;
 use crate::functions::{EvalContext, ScalarFunction};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum, Parts};
 
 const ARRAY: T = T::new(BaseType::AnyArray);
 
@@ -19,7 +18,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("array_sort", &[ARRAY, T::BOOL, T::BOOL], ARRAY, sort),
     scalar("array_reverse", &[ARRAY], ARRAY, |_, args| {
         let from = array(&args[0])?;
-        Ok(assemble(from, &items(from).into_iter().rev().collect::<Vec<_>>(), None))
+        assemble(from, &items(from).into_iter().rev().collect::<Vec<_>>(), None)
     }),
     scalar("array_shuffle", &[ARRAY], ARRAY, sample).volatile(),
     scalar("array_sample", &[ARRAY, T::INT4], ARRAY, sample).volatile(),
@@ -47,12 +46,12 @@ fn items(from: &Array) -> Vec<&[Datum]> {
 }
 
 /// An array of some of the items of another, whose lower bound it keeps unless one is given.
-fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Datum {
+fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Result<Datum> {
     let mut dimensions = if items.is_empty() { Vec::new() } else { from.dimensions.clone() };
     if let Some(first) = dimensions.first_mut() {
         *first = (items.len() as u32, lower_bound.unwrap_or(first.1));
     }
-    Datum::Array(Arc::new(Array { element: from.element, dimensions, elements: items.concat() }))
+    Ok(Parts::concat(items.iter().copied())?.into_array(from.element, dimensions))
 }
 
 impl Array {
@@ -90,7 +89,7 @@ fn sort(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     };
     let mut items = items(from);
     items.sort_by(|a, b| a.iter().zip(*b).map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal));
-    Ok(assemble(from, &items, None))
+    assemble(from, &items, None)
 }
 
 /// A Fisher-Yates shuffle, which stops after the number of items that is asked for.
@@ -108,5 +107,5 @@ fn sample(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
         let other = at + up_to(context, (items.len() - 1 - at) as u64) as usize;
         items.swap(at, other);
     }
-    Ok(assemble(from, &items[..count], wanted.map(|_| 1)))
+    assemble(from, &items[..count], wanted.map(|_| 1))
 }

@@ -2,15 +2,13 @@
 //!
 //! The binder makes calls of these; none can be reached by name.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{array, scalar, typed, unexpected};
 use crate::functions::{FunctionRef, ScalarFunction};
 use crate::geometry::subscript;
 use crate::json::Draft;
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum, Parts};
 
 const ANY: T = T::new(BaseType::Any);
 pub const MAX_ELEMENTS: i64 = 134_217_727;
@@ -62,14 +60,19 @@ fn bounds(args: &[Datum]) -> Result<Vec<(Option<i64>, Option<i64>)>> {
     args.chunks_exact(4).map(|part| Ok((one(&part[0], &part[1])?, one(&part[2], &part[3])?))).collect()
 }
 
+/// A copy of the array that is assigned to. NULL counts as an empty one.
 fn original(value: &Datum, data_type: T) -> Result<Array> {
-    match value {
-        Datum::Null => {
-            let element = data_type.element().unwrap_or(T::TEXT).bare();
-            Ok(Array { element, dimensions: Vec::new(), elements: Vec::new() })
-        }
-        value => Ok(array(value)?.clone()),
+    if value.is_null() {
+        let empty = Parts::default().into_list(data_type.element().unwrap_or(T::TEXT).bare());
+        return array(&empty).cloned();
     }
+    let _reserved = alluvium_base::memory::reserve(value.shallow_bytes())?;
+    array(value).cloned()
+}
+
+/// The value of a copy after its changes.
+fn changed(copy: Array) -> Result<Datum> {
+    Ok(Parts::of(copy.elements)?.into_array(copy.element, copy.dimensions))
 }
 
 /// Makes room for the positions from `first` to `last` in an array of one dimension; new ones are NULL.
@@ -98,7 +101,7 @@ fn set_element(args: &[Datum], data_type: T) -> Result<Datum> {
     if array.dimensions.is_empty() {
         array.dimensions = places.iter().map(|place| (1, *place as i32)).collect();
         array.elements = vec![args[1].clone()];
-        return Ok(Datum::Array(Arc::new(array)));
+        return changed(array);
     }
     if places.len() != array.dimensions.len() {
         return Err(wrong_subscripts());
@@ -115,7 +118,7 @@ fn set_element(args: &[Datum], data_type: T) -> Result<Datum> {
         at = at * i64::from(*length) + offset;
     }
     array.elements[at as usize] = args[1].clone();
-    Ok(Datum::Array(Arc::new(array)))
+    changed(array)
 }
 
 fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
@@ -146,7 +149,7 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
             return Err(too_small());
         }
         target.elements = source.elements[..total as usize].to_vec();
-        return Ok(Datum::Array(Arc::new(target)));
+        return changed(target);
     }
     if bounds.len() > target.dimensions.len() {
         return Err(wrong_subscripts());
@@ -156,7 +159,7 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
         let (length, first) = target.dimensions[0];
         let (lower, upper) = (lower.unwrap_or(first.into()), upper.unwrap_or(i64::from(first) + i64::from(length) - 1));
         if lower > upper {
-            return Ok(Datum::Array(Arc::new(target)));
+            return changed(target);
         }
         extend(&mut target, lower, upper)?;
     }
@@ -181,7 +184,7 @@ fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
             target.elements[at] = next.next().ok_or_else(too_small)?.clone();
         }
     }
-    Ok(Datum::Array(Arc::new(target)))
+    changed(target)
 }
 
 fn set_member(args: &[Datum]) -> Result<Datum> {

@@ -92,7 +92,7 @@ fn replace(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn split_to_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    regexp::split(&with_flags(args), "regexp_split_to_array").map(regexp::texts)
+    regexp::split(&with_flags(args), "regexp_split_to_array").and_then(regexp::texts)
 }
 
 fn matches(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {

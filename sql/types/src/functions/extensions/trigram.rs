@@ -4,14 +4,13 @@
 //! "  c", " ca", "cat" and "at ".
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 
 use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids, SettingDefinition, SettingValues};
 use crate::functions::framework::define::{float8, scalar, string};
 use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 /// Three characters.
 pub type Trigram = [char; 3];
@@ -74,7 +73,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
         let found = trigrams(string(&args[0])?)?;
         let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
-        Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, texts.collect()))))
+        Ok(Parts::collect(texts.map(Ok))?.into_list(T::TEXT))
     }),
     scalar("%", TEXTS, T::BOOL, |context, args| Measure::Whole.suffices(&args[0], &args[1], context)).infix().stable(),
     scalar("<%", TEXTS, T::BOOL, |context, args| Measure::Word.suffices(&args[0], &args[1], context)).infix().stable(),

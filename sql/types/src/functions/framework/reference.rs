@@ -13,7 +13,7 @@ use crate::functions::{
     AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
     ScalarFunction, TableFunction, Volatility,
 };
-use crate::{DataType, Datum, Record, Row, RowType};
+use crate::{DataType, Datum, Parts, Row, RowType};
 
 /// The ways in which a function is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -349,7 +349,7 @@ fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Res
         RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
         RoutineBody::EachElement(function) => super::routine::each_element(function, routine.result, context, args),
         RoutineBody::Procedure { .. } => {
-            Ok(Record::datum(&Arc::new(RowType::anonymous(routine.args.iter().copied())), args.to_vec()))
+            Parts::concat([args])?.into_record(&Arc::new(RowType::anonymous(routine.args.iter().copied())))
         }
         _ => wrong_kind(routine),
     }

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::{memory, supervision};
 
 use crate::functions::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
-use crate::{Array, DataType, Datum, RowType};
+use crate::{DataType, Datum, Parts, RowType};
 
 /// A function of the catalog as one call uses it. The binder resolves its polymorphic types; before that it is a candidate with
 /// the declared ones. The body is looked up by OID when the call runs.
@@ -109,18 +108,15 @@ pub(super) fn each_element(
     let (Some(Datum::Array(array)), Some(element)) = (args.first(), result.element()) else {
         return Err(SqlError::internal("a cast of elements is applied to a value that is no array"));
     };
-    let mut converted = Array { element, dimensions: array.dimensions.clone(), elements: Vec::new() };
-    let (mut args, mut bytes) = (args.to_vec(), 0);
+    let mut converted = Parts::with_capacity(array.elements.len())?;
+    let mut args = args.to_vec();
     for given in &array.elements {
-        supervision::poll()?;
         args[0] = given.clone();
         let is_skipped = given.is_null() && function.is_strict();
         let value = if is_skipped { Datum::Null } else { function.call(context, &args, function.args())? };
-        bytes += size_of::<Datum>() + value.heap_bytes();
-        memory::check_value_bytes(bytes)?;
-        converted.elements.push(value);
+        converted.push(value)?;
     }
-    Ok(Datum::Array(Arc::new(converted)))
+    Ok(converted.into_array(element, array.dimensions.clone()))
 }
 
 impl std::fmt::Debug for Routine {

@@ -9,7 +9,7 @@ use super::super::containers::array::{append, prepend};
 use super::super::framework::define::typed;
 use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::{mistyped, operator};
-use crate::{Array, BaseType, DataType, Datum};
+use crate::{Array, BaseType, DataType, Datum, Parts};
 
 const ANY_ARRAY: DataType = DataType::new(BaseType::AnyArray);
 const COMPATIBLE_ARRAY: DataType = DataType::new(BaseType::AnyCompatibleArray);
@@ -75,8 +75,8 @@ pub fn concatenate_arrays(left: &Arc<Array>, right: &Arc<Array>) -> Result<Datum
     } else {
         return Err(incompatible());
     };
-    let elements = left.elements.iter().chain(&right.elements).cloned().collect();
-    Ok(Datum::Array(Arc::new(Array { element: left.element, dimensions, elements })))
+    let elements = Parts::concat([&left.elements[..], &right.elements[..]])?;
+    Ok(elements.into_array(left.element, dimensions))
 }
 
 fn array_with_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -93,16 +93,12 @@ pub fn with_element(array: &Array, element: Datum, at_end: bool) -> Result<Datum
     if array.dimensions.len() > 1 {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "argument must be empty or one-dimensional array"));
     }
-    let mut elements = array.elements.clone();
     let lower = array.dimensions.first().map_or(1, |dimension| dimension.1);
-    if at_end {
-        elements.push(element);
-    } else {
-        elements.insert(0, element);
-    }
+    let added = std::slice::from_ref(&element);
+    let elements = Parts::concat(if at_end { [&array.elements[..], added] } else { [added, &array.elements[..]] })?;
     let length = u32::try_from(elements.len())
         .map_err(|_| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "array size exceeds the maximum allowed"))?;
-    Ok(Datum::Array(Arc::new(Array { element: array.element, dimensions: vec![(length, lower)], elements })))
+    Ok(elements.into_array(array.element, vec![(length, lower)]))
 }
 
 const fn lenient(mut function: ScalarFunction) -> ScalarFunction {

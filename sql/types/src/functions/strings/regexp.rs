@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::pattern::{ASCII_MARK, Found, Options, Pattern};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::{Array, BaseType, DataType as T, Datum, Parts};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const S: T = T::TEXT;
@@ -57,8 +57,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("regexp_substr", &[S, S, I, I], S, substr),
     scalar("regexp_substr", &[S, S, I, I, S], S, substr),
     scalar("regexp_substr", &[S, S, I, I, S, I], S, substr),
-    scalar("regexp_split_to_array", &[S, S], TEXTS, |_, args| split(args, "regexp_split_to_array").map(texts)),
-    scalar("regexp_split_to_array", &[S, S, S], TEXTS, |_, args| split(args, "regexp_split_to_array").map(texts)),
+    scalar("regexp_split_to_array", &[S, S], TEXTS, |_, args| split(args, "regexp_split_to_array").and_then(texts)),
+    scalar("regexp_split_to_array", &[S, S, S], TEXTS, |_, args| split(args, "regexp_split_to_array").and_then(texts)),
 ];
 
 /// The set-returning ones.
@@ -188,8 +188,8 @@ fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
     Ok(out)
 }
 
-pub(crate) fn texts(parts: Vec<Datum>) -> Datum {
-    Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts)))
+pub(crate) fn texts(parts: Vec<Datum>) -> Result<Datum> {
+    Ok(Parts::of(parts)?.into_list(T::TEXT))
 }
 
 /// Reads flags; whether `g` was among them stands beside the options.

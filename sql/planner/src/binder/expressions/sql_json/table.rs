@@ -1,11 +1,9 @@
 //! JSON_TABLE. A set-returning function gives each row's item and ordinal for every path; the columns are query functions of those.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Alias, Ident, JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonTablePath};
 use alluvium_types::functions::documents::sql_json::table_rows;
-use alluvium_types::{Array, DataType, Datum, json};
+use alluvium_types::{DataType, Datum, Parts, json};
 
 use super::is_json;
 use super::query::{PathQuery, path_constant};
@@ -63,15 +61,14 @@ impl Binder<'_> {
         let mut layout = Layout { row, paths: Vec::new(), parents: Vec::new(), columns: Vec::new(), names: Vec::new() };
         self.json_table_path(table, -1, &mut layout, &scope)?;
 
-        let list = |element: DataType, elements| Scalar::Literal {
-            value: Datum::Array(Arc::new(Array::one_dimensional(element, elements))),
-            data_type: element.to_array(),
+        let list = |element: DataType, elements| -> Result<Scalar> {
+            Ok(Scalar::Literal { value: Parts::of(elements)?.into_list(element), data_type: element.to_array() })
         };
         let args = vec![
             document,
             variables,
-            list(DataType::TEXT, layout.paths),
-            list(DataType::INT4, layout.parents),
+            list(DataType::TEXT, layout.paths)?,
+            list(DataType::INT4, layout.parents)?,
             Scalar::bool(fails),
         ];
         let visible = alias.map_or_else(|| call.function.name().to_owned(), |alias| alias.name.name.clone());

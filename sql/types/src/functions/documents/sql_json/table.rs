@@ -1,14 +1,12 @@
 //! The rows of JSON_TABLE. A nested path is joined to its parent as by LEFT JOIN, and siblings follow each other as in UNION ALL.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 
 use crate::functions::documents::jsonpath;
 use crate::functions::framework::define::{array, boolean};
 use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
 use crate::json::Jsonb;
-use crate::{Array, BaseType, DataType as T, Datum, Row};
+use crate::{Array, BaseType, DataType as T, Datum, Parts, Row};
 
 static ROWS: TableFunction = TableFunction {
     name: "json_table",
@@ -84,7 +82,7 @@ impl Rows {
                 let item = level.item.clone();
                 self.open_path(child, item)?;
             } else if !level.is_shown {
-                return Ok(Some(self.show()));
+                return self.show().map(Some);
             } else if let Some(item) = level.rest.next() {
                 (level.item, level.opened, level.is_shown) = (Datum::Jsonb(item), 0, false);
                 level.ordinal += 1;
@@ -95,13 +93,14 @@ impl Rows {
         Ok(None)
     }
 
-    fn show(&mut self) -> Row {
+    fn show(&mut self) -> Result<Row> {
         let (mut items, mut ordinals) = (vec![Datum::Null; self.paths.len()], vec![Datum::Null; self.paths.len()]);
         for level in &mut self.stack {
             level.is_shown = true;
             (items[level.path], ordinals[level.path]) = (level.item.clone(), Datum::Int4(level.ordinal));
         }
-        let list = |element, elements| Datum::Array(Arc::new(Array::one_dimensional(element, elements)));
-        vec![list(T::JSONB, items), list(T::INT4, ordinals), self.variables.clone()]
+        // The items are shared parts of one document. Counted for each level, they could exceed the limit that the document obeys.
+        let items = Array::unchecked_list(T::JSONB, items);
+        Ok(vec![items, Parts::of(ordinals)?.into_list(T::INT4), self.variables.clone()])
     }
 }

@@ -6,7 +6,7 @@ use super::value::{Cube, MAX_DIMENSIONS, greatest, least};
 use crate::functions::ScalarFunction;
 use crate::functions::framework::define::array;
 use crate::geometry::signature::{Argument, Output, signatures};
-use crate::{DataType, Datum};
+use crate::{Array, DataType, Datum};
 
 pub(super) static FUNCTIONS: &[ScalarFunction] = signatures! {
     "cube" (x: f64) -> Cube = Cube::point([x]);
@@ -46,7 +46,7 @@ impl<T: Output> Output for List<T> {
 
     fn into_datum(self) -> Datum {
         let elements = self.0.into_iter().map(T::into_datum).collect();
-        Datum::Array(crate::Array::one_dimensional(T::TYPE, elements).into())
+        Array::unchecked_list(T::TYPE, elements)
     }
 }
 

@@ -4,15 +4,13 @@
 
 pub mod query;
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use self::query::{QUERY_INT, TYPE as Q};
 use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{array, int4, scalar, string};
-use crate::{Array, BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 const A: T = T::array_of(BaseType::Int4);
 const I: T = T::INT4;
@@ -59,17 +57,17 @@ static OPERATORS: &[ScalarFunction] = &[
         Ok(Datum::Int4(list.iter().position(|value| *value == wanted).map_or(0, |at| at as i32 + 1)))
     })
     .infix(),
-    scalar("+", &[A, I], A, |_, args| joined(args).map(list)).infix(),
-    scalar("+", &[A, A], A, |_, args| joined(args).map(list)).infix(),
-    scalar("|", &[A, I], A, |_, args| joined(args).map(set).map(list)).infix(),
-    scalar("|", &[A, A], A, |_, args| joined(args).map(set).map(list)).infix(),
+    scalar("+", &[A, I], A, |_, args| joined(args).and_then(list)).infix(),
+    scalar("+", &[A, A], A, |_, args| joined(args).and_then(list)).infix(),
+    scalar("|", &[A, I], A, |_, args| joined(args).map(set).and_then(list)).infix(),
+    scalar("|", &[A, A], A, |_, args| joined(args).map(set).and_then(list)).infix(),
     scalar("-", &[A, I], A, |_, args| {
         let unwanted = int4(&args[1])?;
-        Ok(list(integers(&args[0])?.into_iter().filter(|value| *value != unwanted)))
+        list(integers(&args[0])?.into_iter().filter(|value| *value != unwanted))
     })
     .infix(),
-    scalar("-", &[A, A], A, |_, args| members(&args[0], &args[1], false).map(list)).infix(),
-    scalar("&", &[A, A], A, |_, args| members(&args[0], &args[1], true).map(list)).infix(),
+    scalar("-", &[A, A], A, |_, args| members(&args[0], &args[1], false).and_then(list)).infix(),
+    scalar("&", &[A, A], A, |_, args| members(&args[0], &args[1], true).and_then(list)).infix(),
     scalar("@@", &[A, Q], T::BOOL, |_, args| matches(&args[0], &args[1])).infix(),
     scalar("~~", &[Q, A], T::BOOL, |_, args| matches(&args[1], &args[0])).infix(),
 ];
@@ -84,7 +82,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("_int_overlap", &[A, A], T::BOOL, |_, args| Ok(Datum::Bool(!members(&args[0], &args[1], true)?.is_empty()))),
     scalar("_int_same", &[A, A], T::BOOL, |_, args| Ok(Datum::Bool(sorted(&args[0])? == sorted(&args[1])?))),
     scalar("_int_different", &[A, A], T::BOOL, |_, args| Ok(Datum::Bool(sorted(&args[0])? != sorted(&args[1])?))),
-    scalar("intset", &[I], A, |_, args| Ok(list([int4(&args[0])?]))),
+    scalar("intset", &[I], A, |_, args| list([int4(&args[0])?])),
     scalar("sort", &[A], A, |_, args| sort(&args[0], false)),
     scalar("sort", &[A, T::TEXT], A, |_, args| match string(&args[1])?.to_ascii_lowercase().as_str() {
         "asc" => sort(&args[0], false),
@@ -95,7 +93,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("sort_desc", &[A], A, |_, args| sort(&args[0], true)),
     scalar("subarray", &[A, I], A, |_, args| subarray(&args[0], int4(&args[1])?, 0)),
     scalar("subarray", &[A, I, I], A, |_, args| subarray(&args[0], int4(&args[1])?, int4(&args[2])?)),
-    scalar("uniq", &[A], A, |_, args| Ok(list(integers(&args[0])?.chunk_by(i32::eq).map(|run| run[0])))),
+    scalar("uniq", &[A], A, |_, args| list(integers(&args[0])?.chunk_by(i32::eq).map(|run| run[0]))),
 ];
 
 /// The elements in storage order, or the one integer. 22004 for a NULL.
@@ -119,8 +117,8 @@ fn set(mut values: Vec<i32>) -> Vec<i32> {
     values
 }
 
-fn list(values: impl IntoIterator<Item = i32>) -> Datum {
-    Datum::Array(Arc::new(Array::one_dimensional(I, values.into_iter().map(Datum::Int4).collect())))
+fn list(values: impl IntoIterator<Item = i32>) -> Result<Datum> {
+    Ok(Parts::collect(values.into_iter().map(Datum::Int4).map(Ok))?.into_list(I))
 }
 
 /// The integers of both operands.
@@ -144,7 +142,7 @@ fn sort(value: &Datum, is_descending: bool) -> Result<Datum> {
     if is_descending {
         elements.reverse();
     }
-    Ok(Datum::Array(Arc::new(Array { element: I, dimensions: array(value)?.dimensions.clone(), elements })))
+    Ok(Parts::of(elements)?.into_array(I, array(value)?.dimensions.clone()))
 }
 
 /// The elements from a position, which counts from the end if negative. A `length` that is not positive leaves out so many at the end.
@@ -154,7 +152,7 @@ fn subarray(value: &Datum, start: i32, length: i32) -> Result<Datum> {
     let first = if start < 0 { count + start } else { (start - 1).max(0) };
     let end = if length > 0 { first + length } else { count + length };
     let [first, end] = [first, end].map(|at| at.clamp(0, count) as usize);
-    Ok(list(values[first..end.max(first)].iter().copied()))
+    list(values[first..end.max(first)].iter().copied())
 }
 
 fn matches(array: &Datum, query: &Datum) -> Result<Datum> {

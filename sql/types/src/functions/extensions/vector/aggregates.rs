@@ -7,7 +7,7 @@ use super::errors::{check_expected, invalid_data, result_out_of_range};
 use super::{HALF, SINGLE, functions};
 use crate::functions::framework::define::{array, float8};
 use crate::functions::{AggregateFunction, AggregateState, EvalContext};
-use crate::{Array, DataType, Datum};
+use crate::{DataType, Datum, Parts};
 
 pub(super) static AGGREGATES: &[AggregateFunction] = &[
     AggregateFunction { name: "sum", args: &[SINGLE], result: SINGLE, state: || Box::new(Sum(Datum::Null)) },
@@ -71,9 +71,9 @@ impl Mean {
         }
     }
 
-    pub fn to_array(&self) -> Datum {
+    pub fn to_array(&self) -> Result<Datum> {
         let elements = std::iter::once(&self.count).chain(&self.sums).copied().map(Datum::Float8);
-        Datum::Array(Array::one_dimensional(DataType::FLOAT8, elements.collect()).into())
+        Ok(Parts::collect(elements.map(Ok))?.into_list(DataType::FLOAT8))
     }
 
     /// Adds a vector. 22000, 22003.

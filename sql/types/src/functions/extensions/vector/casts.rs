@@ -10,7 +10,7 @@ use super::{HALF, SINGLE, SPARSE};
 use crate::cast::CastContext::{Assignment, Implicit};
 use crate::extension::Cast;
 use crate::functions::framework::define::unexpected;
-use crate::{Array, BaseType, DataType, Datum};
+use crate::{BaseType, DataType, Datum, Parts};
 
 pub(super) const INTEGERS: DataType = DataType::array_of(BaseType::Int4);
 pub(super) const REALS: DataType = DataType::array_of(BaseType::Float4);
@@ -69,7 +69,7 @@ pub(super) fn to_sparsevec(value: &Datum) -> Result<Datum> {
 
 pub(super) fn to_reals(value: &Datum) -> Result<Datum> {
     let elements = Dense::of(value)?.elements().map(Datum::Float4).collect();
-    Ok(Datum::Array(Array::one_dimensional(DataType::FLOAT4, elements).into()))
+    Ok(Parts::of(elements)?.into_list(DataType::FLOAT4))
 }
 
 /// The elements of a dense vector or of an array of numbers. 22000, 22003, 22004.

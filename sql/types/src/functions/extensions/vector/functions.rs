@@ -75,12 +75,12 @@ macro_rules! dense {
             cast!(concat!($name, "_to_float4"), $of, REALS, casts::to_reals),
             scalar(concat!($name, "_accum"), &[DOUBLES, $of], DOUBLES, |_, args| {
                 let mut mean = Mean::of_array($precision, &args[0], concat!($name, "_accum"))?;
-                mean.add(&args[1]).map(|()| mean.to_array())
+                mean.add(&args[1]).and_then(|()| mean.to_array())
             }),
             scalar(concat!($name, "_combine"), &[DOUBLES; 2], DOUBLES, |_, args| {
                 let state = |array| Mean::of_array(Precision::Single, array, "vector_combine");
                 let mut mean = state(&args[0])?;
-                mean.merge(state(&args[1])?).map(|()| mean.to_array())
+                mean.merge(state(&args[1])?).and_then(|()| mean.to_array())
             }),
             scalar(concat!($name, "_avg"), &[DOUBLES], $of, |_, args| {
                 Mean::of_array($precision, &args[0], concat!($name, "_avg"))?.result()
