@@ -51,14 +51,17 @@ pub struct ImportArguments {
     /// Keywords in which Alluvium's connection to the source differs from --from, such as "host=10.0.0.5 port=5432".
     #[arg(long)]
     source_route: Option<String>,
+    /// Role whose code may run for the rows of other roles' tables, with the rights of those roles. It can be repeated.
+    #[arg(long)]
+    trust_role: Vec<String>,
 
     #[command(subcommand)]
     command: Option<ImportCommand>,
 }
 
 /// The options that have no meaning for a subcommand.
-const START_OPTIONS: [&str; 7] =
-    ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "follow_ddl", "source_route"];
+const START_OPTIONS: [&str; 8] =
+    ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "follow_ddl", "source_route", "trust_role"];
 
 #[derive(Clone, Copy, ValueEnum)]
 enum UnkeyedArgument {
@@ -191,6 +194,7 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
         accepts_schema: arguments.accept_schema,
         follows_ddl: arguments.follow_ddl,
         source_route: arguments.source_route.unwrap_or_default(),
+        trusted_roles: arguments.trust_role,
     };
     match arguments.command {
         None if arguments.check => {

@@ -14,6 +14,8 @@
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
 //! - Each definition of the source is created as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
+//! - No row is copied if it could run a role's code with rights that the role lacks, unless the user has named that role
+//!   (`control/import/src/sql/foreign_code.sql`).
 //! - No password is in the state, in a message, or in the arguments of a process.
 
 mod address;

@@ -39,14 +39,41 @@ pub(crate) fn check_owners(
     let mut findings = Vec::from_iter(
         misprinted.iter().map(|role| error(role, "cannot be told from other owners in a dump; rename it")),
     );
-    // The user of the command has the rights of both importing roles. That of a managed service is often an ordinary `postgres`.
-    let trusted = source.names("SELECT rolname FROM pg_roles WHERE rolsuper OR rolname = current_user")?;
+    let trusted = administrators(source)?;
     for role in target.names("SELECT rolname FROM pg_roles WHERE rolsuper")?.difference(&trusted) {
         if definitions.iter().any(|definition| definition.owner.as_ref() == Some(role)) {
             let message = "owns objects, and is a superuser only at the target, where their code would run as one; \
                            import as this role, or rename it on one side";
             findings.push(error(role, message));
         }
+    }
+    Ok(findings)
+}
+
+/// The roles of the source whose code may run with any rights. The user of the command has the rights of both importing roles, and
+/// that of a managed service is often an ordinary `postgres`.
+fn administrators(source: &mut Server) -> Result<BTreeSet<String>> {
+    source.names("SELECT rolname FROM pg_roles WHERE rolsuper OR rolname = current_user")
+}
+
+/// The errors for the roles whose code would run for imported rows with rights that they lack, unless they are `trusted`.
+///
+/// The target must have all definitions and no rows. Its catalog decides, because a name in a dump can mean another object there than
+/// at the source: a role may have overloaded a function since a definition first called it.
+pub(crate) fn check_authors(source: &mut Server, target: &mut Server, trusted: &[String]) -> Result<Vec<Finding>> {
+    let administrators = administrators(source)?;
+    let mut findings = Vec::new();
+    for row in target.rows(include_str!("sql/foreign_code.sql"))? {
+        let author: String = row.parse(0)?;
+        if trusted.contains(&author) || administrators.contains(&author) {
+            continue;
+        }
+        let message = format!(
+            "owns {}, which can run code as {} for imported rows; change the owner, or accept this with --trust-role {author}",
+            row.text(2)?,
+            row.text(1)?
+        );
+        findings.push(Finding::new(Level::Error, &format!("ROLE {author}"), &message));
     }
     Ok(findings)
 }

@@ -99,6 +99,10 @@ impl Server {
         if is_alluvium && !server.is_replica {
             return Err(failure("the role at the target must be a superuser"));
         }
+        if is_alluvium {
+            // An imported event trigger that is enabled as ALWAYS would run its function as the importing role.
+            server.run("SET event_triggers = off")?;
+        }
         // Each side has a fence of its own.
         server.run("SET alluvium.publish_ddl = off")?;
         Ok(server)

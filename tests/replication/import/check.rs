@@ -113,16 +113,56 @@ fn definitions_run_code_only_as_their_owners() {
     run(import.target, "CREATE ROLE keeper SUPERUSER");
     import.fails(&START, &["error: ROLE keeper: owns objects, and is a superuser only at the target"]);
     run(import.target, "DROP ROLE keeper");
-    let warned = import.ctl(&["--check", "--unkeyed", "full"]);
-    assert!(
-        warned.contains("warning: closed.with_default: belongs to a superuser, as which code of keeper"),
-        "{warned}"
-    );
-    assert_eq!(warned.matches("belongs to a superuser").count(), 1, "{warned}");
     import.ctl(&START);
     let owners = "SELECT relname, relowner::regrole FROM pg_class
         WHERE relnamespace IN ('kept'::regnamespace, 'closed'::regnamespace) AND relkind <> 'c' ORDER BY relname COLLATE \"C\"";
     assert_eq!(import.at_target(owners), run(import.source, owners));
     let analyzed = "SELECT is_called, (SELECT reltuples FROM pg_class WHERE oid = 'kept.t'::regclass) FROM kept.alarms";
     assert_eq!(import.at_target(analyzed), "f|1");
+}
+
+#[test]
+fn code_that_rows_would_run_with_the_rights_of_another_role_is_refused() {
+    let import = Move::new("postgres", "app");
+    // Each role owns the function of its name, and one kind of definition of another role uses it.
+    let refused = ["by_body", "by_cast", "by_check", "by_domain", "by_generated", "by_index", "by_overload", "by_view"];
+    for role in refused.iter().chain(&["by_default", "by_event"]) {
+        let function = format!("FUNCTION {role}(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'");
+        run(import.source, &format!("CREATE ROLE {role}; CREATE {function}; ALTER FUNCTION {role} OWNER TO {role}"));
+    }
+    run(
+        import.source,
+        "CREATE DOMAIN checked AS int CHECK (VALUE > 0); ALTER DOMAIN checked OWNER TO by_domain; CREATE TYPE pair AS (x checked[]);
+         CREATE FUNCTION calls(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN public.By_Body($1); END'
+             SET search_path = '';
+         CREATE FUNCTION general(anyelement) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
+         CREATE TYPE label AS ENUM ('a'); CREATE FUNCTION to_text(label) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'cast'; END $$;
+         ALTER FUNCTION to_text OWNER TO by_cast; CREATE CAST (label AS text) WITH FUNCTION to_text;
+         CREATE TABLE uses (
+             id int PRIMARY KEY DEFAULT by_default(1), p pair, l label, g int GENERATED ALWAYS AS (by_generated(id)) STORED,
+             CHECK (calls(id) = general(id)));
+         INSERT INTO uses (p) VALUES ('({1})'); CREATE INDEX ON uses (by_index(id));
+         ALTER FUNCTION by_overload RENAME TO general;
+         CREATE TABLE of_shop (id int PRIMARY KEY CHECK (by_check(id) > 0)); ALTER TABLE of_shop OWNER TO shop;
+         CREATE VIEW seen AS SELECT 1 AS a; ALTER VIEW seen OWNER TO by_view; CREATE MATERIALIZED VIEW kept AS TABLE seen;
+         CREATE TYPE wrapped AS (a int); CREATE TABLE long_keys (id wrapped PRIMARY KEY, terms int[]);
+         CREATE INDEX ON long_keys USING gin (terms); INSERT INTO long_keys VALUES ('(1)', '{}');
+         CREATE FUNCTION unwrap(wrapped) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'cast'; END $$;
+         CREATE CAST (wrapped AS text) WITH FUNCTION unwrap;
+         CREATE FUNCTION on_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN ASSERT version() !~ 'Alluvium'; END $$;
+         ALTER FUNCTION on_ddl OWNER TO by_event;
+         CREATE EVENT TRIGGER on_ddl ON ddl_command_start EXECUTE FUNCTION on_ddl(); ALTER EVENT TRIGGER on_ddl ENABLE ALWAYS",
+    );
+    let expected = [
+        "ROLE by_domain: owns type public.checked, which can run code as postgres",
+        "ROLE by_check: owns function public.by_check(integer), which can run code as shop",
+    ];
+    let printed = import.fails(&START, &expected);
+    let errors = printed.lines().filter_map(|line| line.strip_prefix("error: ROLE ")?.split(':').next());
+    assert_eq!(Vec::from_iter(errors), refused, "{printed}");
+    assert_eq!(run(import.target, "SELECT count(*) FROM pg_database WHERE datname = 'app'"), "0");
+
+    let trusted = refused.map(|role| ["--trust-role", role]).concat();
+    import.ctl(&[&START[..], &trusted].concat());
+    assert_eq!(import.at_target("SELECT id, p, g FROM uses"), "1|({1})|1");
 }

@@ -196,7 +196,7 @@ fn the_owners_of_code_that_tables_can_reach_must_be_trusted() {
     let owners = ["creator", "of_domain", "of_operator", "of_routine", "of_schema", "of_type", "of_view"]
         .map(|role| ["--trust-role", role])
         .concat();
-    import.ctl(&START);
+    import.ctl(&[&START[..], &["--trust-role", "of_routine"]].concat());
     import.fails(&CUTOVER, &[&owners.join(" ")]);
     import.ctl(&[&CUTOVER[..], &owners].concat());
 }

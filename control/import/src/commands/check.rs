@@ -144,8 +144,9 @@ impl<'a> Check<'a> {
     }
 
     fn long_keys(&mut self) -> Result<()> {
+        // A cast to text could call a function of the type's owner as the importing role. `concat` uses the type's output.
         let candidates = with_relations(
-            "SELECT r.name, string_agg(format('octet_length(%I::text)', attname), ' + ')
+            "SELECT r.name, string_agg(format('octet_length(concat(%I))', attname), ' + ')
              FROM relations r JOIN pg_index k ON k.indrelid = r.oid AND k.indisprimary
              JOIN pg_attribute ON attrelid = r.oid AND attnum = ANY (k.indkey) AND attlen < 0
              WHERE has_table_privilege(r.oid, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE')
@@ -226,6 +227,8 @@ impl<'a> Check<'a> {
                 definitions.extend(dumped);
                 definitions.extend(jobs::read(&mut self.source)?);
                 self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
+                let trusted = &self.options.trusted_roles;
+                self.findings.extend(schema::check_authors(&mut self.source, &mut scratch, trusted)?);
                 let names = with_relations("SELECT name FROM relations");
                 self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
             }

@@ -34,6 +34,8 @@ pub struct StartOptions {
     pub follows_ddl: bool,
     /// The `key=value` pairs in which the target's connection to the source differs from the command's.
     pub source_route: String,
+    /// The roles whose code may run for the rows of another role's table, with the rights of that role.
+    pub trusted_roles: Vec<String>,
 }
 
 impl StartOptions {
@@ -78,6 +80,11 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
     })
 }
 
+/// Fails with the first of these errors.
+fn require_none(refusals: &[Finding]) -> Result<()> {
+    refusals.first().map_or(Ok(()), |refusal| Err(failure(format!("{}: {}", refusal.object, refusal.message))))
+}
+
 impl Import<'_> {
     fn advance(&mut self, options: &StartOptions) -> Result<()> {
         self.give_up_cutover()?;
@@ -85,8 +92,9 @@ impl Import<'_> {
         if self.state.step == Step::Schema && !fence::exists(&mut self.target, &self.state.name)? {
             self.context.say("creating roles and tables");
             self.prepare_source()?;
-            self.create_tables()?;
+            self.create_tables(options)?;
         } else if options.accepts_schema {
+            require_none(&schema::check_authors(&mut self.source, &mut self.target, &options.trusted_roles)?)?;
             self.state.plan.definitions = dump::hashes(&self.dump()?);
             Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
             self.state.enter(self.state.step)?;
@@ -124,12 +132,10 @@ impl Import<'_> {
     }
 
     /// Creates all that precedes the rows, in one transaction with the target's fence.
-    fn create_tables(&mut self) -> Result<()> {
+    fn create_tables(&mut self, options: &StartOptions) -> Result<()> {
         let dumped = self.dump()?;
         // The source may have changed since the check.
-        if let Some(refusal) = schema::check_owners(&mut self.source, &mut self.target, &dumped)?.first() {
-            return Err(failure(format!("{}: {}", refusal.object, refusal.message)));
-        }
+        require_none(&schema::check_owners(&mut self.source, &mut self.target, &dumped)?)?;
         self.state.plan.definitions = dump::hashes(&dumped);
         self.state.enter(Step::Schema)?;
         let (target, plan, name) = (&mut self.target, &self.state.plan, &self.state.name);
@@ -140,6 +146,13 @@ impl Import<'_> {
                 schema::create(target, definition)?;
             }
         }
+        // The late definitions are tried too, so that the code of all definitions is judged before any row can run it.
+        target.run("SAVEPOINT early")?;
+        for definition in dumped.iter().filter(|definition| plan.late.contains(&definition.label)) {
+            schema::create(target, definition)?;
+        }
+        require_none(&schema::check_authors(&mut self.source, target, &options.trusted_roles)?)?;
+        target.run("ROLLBACK TO early")?;
         fence::close(target, name)?;
         target.run("COMMIT")
     }

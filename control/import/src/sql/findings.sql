@@ -48,22 +48,6 @@ UNION ALL SELECT 'warning', 'FUNCTION ' || p.oid::regprocedure,
         SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND (
             classid IN ('pg_constraint'::regclass, 'pg_class'::regclass) OR classid = 'pg_attrdef'::regclass AND objid IN (
                 SELECT d.oid FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE attgenerated <> '')))
-UNION ALL (
-    WITH RECURSIVE ordinary AS (SELECT oid FROM pg_roles WHERE NOT rolsuper),
-    -- From an object to those that use it, and from a part, such as a constraint or an index, to its whole.
-    links (class, object, next_class, next_object) AS (
-        SELECT refclassid, refobjid, classid, objid FROM pg_depend
-            WHERE classid::regclass::text IN ('pg_class', 'pg_type', 'pg_proc', 'pg_operator', 'pg_attrdef', 'pg_rewrite')
-                OR classid = 'pg_constraint'::regclass AND objid IN (SELECT oid FROM pg_constraint WHERE contype <> 'f')
-        UNION ALL SELECT classid, objid, refclassid, refobjid FROM pg_depend WHERE deptype IN ('a', 'i')),
-    runs_code (class, object, author) AS (
-        SELECT tableoid, oid, proowner FROM pg_proc WHERE proowner IN (TABLE ordinary)
-        UNION SELECT tableoid, oid, typowner FROM pg_type WHERE typowner IN (TABLE ordinary) AND typtype = 'd'
-        UNION SELECT next_class, next_object, author FROM runs_code JOIN links USING (class, object))
-    SELECT 'warning', c.oid::regclass::text, format('belongs to a superuser, as which code of %s may run for its rows; '
-            'change one of the owners unless you trust that role', author::regrole)
-    FROM runs_code JOIN pg_class c ON (c.tableoid, c.oid) = (class, object)
-    WHERE relkind IN ('r', 'm') AND relowner NOT IN (TABLE ordinary))
 UNION ALL SELECT 'warning', 'DOMAIN ' || contypid::regtype, 'has a NOT VALID constraint; updating a row that violates it stops the way back'
     FROM pg_constraint WHERE contypid <> 0 AND NOT convalidated
 UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
