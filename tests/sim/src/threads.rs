@@ -147,6 +147,7 @@ impl Scheduler for Threads {
             of_thread.give_back(Turn::Ended);
         };
         let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
+        #[expect(clippy::disallowed_methods, reason = "the task that drives the thread joins it")]
         let thread = thread.spawn(run).expect("a thread can be started");
         self.process.spawn(drive(self.process.clone(), baton, thread));
     }

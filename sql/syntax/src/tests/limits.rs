@@ -13,9 +13,9 @@ fn with_server_stack(work: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new().stack_size(alluvium_base::stack::STACK_BYTES);
     let run = move || {
         work();
-        done.send(())
+        done.send(()).unwrap();
     };
-    thread.spawn(run).unwrap();
+    alluvium_base::thread::Thread::spawn(thread, run).unwrap();
     wait.recv_timeout(Duration::from_secs(120)).expect("the work ends without a panic, and in time");
 }
 
