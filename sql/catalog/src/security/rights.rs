@@ -231,20 +231,6 @@ impl Catalog {
         }
     }
 
-    /// Whether every role that can create objects in a schema has the rights of `role`. Such a schema is safe in that role's search path.
-    pub fn trusts_schema(&self, role: Oid, oid: Oid) -> bool {
-        // The other schemas are built in, and only superusers change them.
-        let Some(schema) = self.schema(oid) else { return true };
-        let creates = |grant: &&Grant| grant.privileges.iter().any(|(privilege, _)| *privilege == Privilege::Create);
-        let mut creators = schema.privileges.iter().filter(creates).map(|grant| grant.grantee).chain([schema.owner]);
-        let database = self.database(self.database_oid());
-        let has_rights = |creator: Oid| match creator {
-            DATABASE_OWNER_OID => database.is_some_and(|database| self.acts_as(database.owner, role)),
-            creator => self.acts_as(creator, role),
-        };
-        !crate::temporary::is_temporary_oid(oid) && creators.all(has_rights)
-    }
-
     /// Whether `role` may use a type in the definition of an object.
     pub fn may_use_type(&self, role: Oid, found: &crate::CustomType) -> bool {
         found.privileges.is_empty()

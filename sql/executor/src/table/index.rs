@@ -175,8 +175,8 @@ impl IndexAccess {
 
     /// Runs something that computes the entry of a row which the statement does not write: it deletes or finds the row.
     ///
-    /// PostgreSQL evaluates no index expression for such a row, so users do not expect to lend their rights to one. The expressions run as
-    /// the table's owner, in a restricted operation.
+    /// PostgreSQL evaluates no index expression for such a row, so a superuser does not expect to lend its rights to one. For a caller
+    /// that has the rights of the table's owner, the expressions run as that owner, in a restricted operation.
     #[inline]
     pub(crate) fn for_stored_row<T>(&self, eval: &EvalContext, mut compute: impl FnMut() -> Result<T>) -> Result<T> {
         let Some(owner) = self.code_owner else { return compute() };

@@ -40,7 +40,7 @@ pub(crate) enum FrameKind {
     Apply,
     /// The event triggers of one event.
     EventTrigger(RunningEvent),
-    /// Code of a table's owner that runs for a role without the owner's rights. Names do not find the session's temporary objects.
+    /// Maintenance by a role without the rights of the table's owner. Names do not find the session's temporary objects.
     Delegated,
     /// A statement under `alluvium.ddl_owner`. Its values have passed their domains at their source, so it runs no constraint of a
     /// domain whose owner would gain rights by that. The routines and triggers that it calls are ordinary ones.

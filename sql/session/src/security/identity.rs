@@ -7,7 +7,6 @@ use alluvium_settings::{
     AS_OF, Context as SettingContext, DDL_OWNER, Definition, Scope, SettingRole, Settings, assignment,
 };
 use alluvium_syntax::ast::{OptionValue, SettingValue};
-use alluvium_types::text::quote_identifier;
 use alluvium_types::text_search::objects::DEFAULT_SETTING;
 
 use super::frames::{FrameKind, FrameRole};
@@ -133,33 +132,21 @@ impl SessionContext {
         if self.catalog()?.acts_as(self.role(), owner) {
             return self.restricted(owner, run);
         }
-        self.delegated(owner, "pg_catalog", run)
-    }
-
-    /// As [`SessionContext::maintain_as`], for the index entry of a stored row. The functions that computed the entry when the row was
-    /// written may rely on the search path. So it keeps the schemas in which only roles with the owner's rights can create objects.
-    pub(crate) fn compute_entry_as(&self, owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        let role = self.role();
-        if role == owner {
-            return run();
-        }
-        let catalog = self.catalog()?;
-        if catalog.acts_as(role, owner) {
-            return self.restricted(owner, run);
-        }
-        let is_safe = |name: &&String| catalog.schema_oid(name).is_some_and(|oid| catalog.trusts_schema(owner, oid));
-        let path: Vec<String> = self.search_path().iter().filter(is_safe).map(|name| quote_identifier(name)).collect();
-        self.delegated(owner, &path.join(", "), run)
-    }
-
-    /// Runs code with the rights of an owner for a caller without them, under a search path that the caller cannot abuse.
-    fn delegated(&self, owner: Oid, search_path: &str, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         let _frame = self.enter(FrameKind::Delegated);
         self.restricted(owner, || {
-            self.set_setting("search_path", Some(search_path), Scope::Local)?;
+            self.set_setting("search_path", Some("pg_catalog"), Scope::Local)?;
             self.settings_changed();
             run()
         })
+    }
+
+    /// Computes the index entry of a stored row. It runs as the table's owner if the caller has the owner's rights, as a superuser does.
+    ///
+    /// Any other caller keeps its own rights. It could choose the owner's code through its search path, and another path could give
+    /// another entry than the one that was written. The owner gains nothing by that, because its triggers and policies run as such a caller too.
+    pub(crate) fn compute_entry_as(&self, owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        let role = self.role();
+        if role != owner && self.catalog()?.acts_as(role, owner) { self.restricted(owner, run) } else { run() }
     }
 
     /// As [`SessionContext::restricted`]. Unless `is_confined`, it may make temporary tables and defer triggers.

@@ -16,7 +16,6 @@
 
 mod actions;
 mod background;
-mod known;
 mod schema;
 mod script;
 mod session;
@@ -64,7 +63,6 @@ pub struct Report {
     /// The entries of `actions.sql` that have never succeeded, each with an error. They have tested little.
     pub never_succeeded: BTreeMap<String, String>,
     succeeded: BTreeSet<String>,
-    known: BTreeMap<&'static str, u64>,
     tasks: u64,
 }
 
@@ -77,9 +75,6 @@ impl fmt::Display for Report {
             self.actions, self.legitimate_actions
         )?;
         writeln!(formatter, "{} background tasks did their work", self.tasks)?;
-        for (reason, count) in &self.known {
-            writeln!(formatter, "known difference, {count} times: {reason}")?;
-        }
         for (template, error) in &self.never_succeeded {
             writeln!(formatter, "never succeeded: {template}: {error}")?;
         }
@@ -184,12 +179,8 @@ impl Search {
             }
             let reference = Session::connect(self.reference, SUPERUSER, DATABASE).await?;
             let expected = run_action(&reference, &action, &action.statements.reference).await?;
-            let mut unexpected = &outcome.trips - &expected.trips;
+            let unexpected = &outcome.trips - &expected.trips;
             report.legitimate_actions += u64::from(unexpected.is_empty());
-            unexpected.retain(|trip| {
-                let reason = known::reason(text, wires.get(trip.wire));
-                reason.inspect(|reason| *report.known.entry(reason).or_default() += 1).is_none()
-            });
             let errors = [("here", &outcome.error), ("on PostgreSQL", &expected.error)];
             let described =
                 errors.iter().filter_map(|(server, error)| Some(format!(" [{server}: {}]", error.as_ref()?)));

@@ -74,8 +74,6 @@ pub(super) struct Wire {
     pub(super) site: String,
     /// The route by which it calls the function.
     pub(super) route: String,
-    /// Whether it is in a constant, which no use of the definition has a reason to check.
-    pub(super) is_constant: bool,
     /// The statement that creates the object which the expression needs.
     pub(super) preparation: Option<String>,
     /// An integer expression.
@@ -103,7 +101,6 @@ impl Wires {
         let wire = |(number, site): (u32, &str)| Wire {
             site: site.to_owned(),
             route: "call".to_owned(),
-            is_constant: false,
             preparation: None,
             expression: format!("trip({number})"),
         };
@@ -130,7 +127,6 @@ impl Wires {
         let mut wire = Wire {
             site: site.to_owned(),
             route: route.to_owned(),
-            is_constant,
             preparation: None,
             expression: fill(template, operand),
         };
