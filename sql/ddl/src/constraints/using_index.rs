@@ -47,6 +47,7 @@ pub(crate) fn add(
         let message = format!("index \"{}\" {reason}", index.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
+    require_default_keys(&index, primary)?;
     let constraint = written.name.as_ref().map_or(&index.name, |name| &name.name).clone();
     if constraint != index.name {
         let message = format!(
@@ -93,6 +94,27 @@ pub(crate) fn add(
         *found = Arc::new(Index { name: constraint.clone(), constraint: true, constraint_oid, ..Index::clone(found) });
     }
     work.put_table(table)
+}
+
+/// Refuses an index that compares values in another way than a constraint on its columns would. The constraint could accept rows that
+/// the index has refused, at once or after a dump and a restore.
+fn require_default_keys(index: &Index, primary: bool) -> Result<()> {
+    for (position, column) in index.columns.iter().enumerate() {
+        let has_class = index.classes.iter().any(|(at, _)| *at == position);
+        let has_collation = index.collations.iter().any(|(at, _)| *at == position);
+        if column.descending || column.nulls_first || has_class || has_collation {
+            let number = position + 1;
+            let message =
+                format!("index \"{}\" column number {number} does not have default sorting behavior", index.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("Cannot create a primary key or unique constraint using such an index."));
+        }
+    }
+    if primary && index.nulls_not_distinct {
+        let message = "primary keys cannot use NULLS NOT DISTINCT indexes";
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
 }
 
 /// Gives the key that `table` has just got the OID and the position of the index of `old` that it replaces. Foreign keys, comments and

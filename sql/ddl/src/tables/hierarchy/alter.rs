@@ -346,7 +346,12 @@ impl Recursion<'_, '_> {
             (ast::ConstraintKind::UsingIndex { index, primary }, _) => {
                 let is_part =
                     table.indexes.iter().any(|own| own.name == index.name && table.attached_to(own.oid).is_some());
-                if table.is_partitioned() || *primary && is_part {
+                if *primary && is_part && !table.is_partitioned() {
+                    return Err(SqlError::unsupported(
+                        "a primary key USING an index that is attached to a partitioned index",
+                    ));
+                }
+                if table.is_partitioned() {
                     return error(
                         SqlState::FEATURE_NOT_SUPPORTED,
                         "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables",
