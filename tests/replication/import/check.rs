@@ -125,7 +125,18 @@ fn definitions_run_code_only_as_their_owners() {
 fn code_that_rows_would_run_with_the_rights_of_another_role_is_refused() {
     let import = Move::new("postgres", "app");
     // Each role owns the function of its name, and one kind of definition of another role uses it.
-    let refused = ["by_body", "by_cast", "by_check", "by_domain", "by_generated", "by_index", "by_overload", "by_view"];
+    let refused = [
+        "by_body",
+        "by_cast",
+        "by_check",
+        "by_domain",
+        "by_generated",
+        "by_index",
+        "by_operator",
+        "by_overload",
+        "by_policy",
+        "by_view",
+    ];
     for role in refused.iter().chain(&["by_default", "by_event"]) {
         let function = format!("FUNCTION {role}(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'");
         run(import.source, &format!("CREATE ROLE {role}; CREATE {function}; ALTER FUNCTION {role} OWNER TO {role}"));
@@ -145,6 +156,11 @@ fn code_that_rows_would_run_with_the_rights_of_another_role_is_refused() {
          ALTER FUNCTION by_overload RENAME TO general;
          CREATE TABLE of_shop (id int PRIMARY KEY CHECK (by_check(id) > 0)); ALTER TABLE of_shop OWNER TO shop;
          CREATE VIEW seen AS SELECT 1 AS a; ALTER VIEW seen OWNER TO by_view; CREATE MATERIALIZED VIEW kept AS TABLE seen;
+         CREATE TABLE guarded (id int PRIMARY KEY); ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; GRANT SELECT ON guarded TO shop;
+         CREATE POLICY positive ON guarded USING (by_policy(id) > 0);
+         CREATE MATERIALIZED VIEW of_guarded AS TABLE guarded; ALTER MATERIALIZED VIEW of_guarded OWNER TO shop;
+         CREATE FUNCTION alike(varchar, varchar) RETURNS bool RETURN true;
+         CREATE OPERATOR ~~ (LEFTARG = varchar, RIGHTARG = varchar, FUNCTION = alike); ALTER OPERATOR ~~ (varchar, varchar) OWNER TO by_operator;
          CREATE TYPE wrapped AS (a int); CREATE TABLE long_keys (id wrapped PRIMARY KEY, terms int[]);
          CREATE INDEX ON long_keys USING gin (terms); INSERT INTO long_keys VALUES ('(1)', '{}');
          CREATE FUNCTION unwrap(wrapped) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'cast'; END $$;

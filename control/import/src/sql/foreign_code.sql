@@ -15,7 +15,7 @@ names (class, object, name, first_word) AS MATERIALIZED (
     SELECT class, object, lower(name), substring(lower(name) FROM '\w+') FROM (
         SELECT class, object, name FROM code
         UNION SELECT 'pg_type'::regclass::oid, oid, typname FROM pg_type WHERE oid >= 16384) named),
--- The parts of a table that no imported row uses: only the statements of a routine do.
+-- The parts of a table that no imported row uses. The statements of a routine do, and the query of a view uses the policies.
 unused (class, object) AS MATERIALIZED (
     SELECT 'pg_trigger'::regclass::oid, oid FROM pg_trigger
     UNION ALL SELECT 'pg_constraint'::regclass::oid, oid FROM pg_constraint WHERE contype IN ('f', 't')
@@ -31,11 +31,15 @@ links (class, object, next_class, next_object, needs_routine) AS MATERIALIZED (
     UNION SELECT 'pg_proc'::regclass::oid, routine, class, object, false
         FROM bodies, regexp_split_to_table(body, '\W+') word, names WHERE word = first_word
     UNION SELECT 'pg_proc'::regclass::oid, routine, class, object, false
-        FROM bodies, names WHERE first_word IS NULL AND strpos(body, name) > 0),
-reached (runner, class, object, is_in_routine) AS (
-    SELECT relowner, 'pg_class'::regclass::oid, oid, false FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p', 'm')
-    UNION SELECT runner, next_class, next_object, is_in_routine OR class = 'pg_proc'::regclass
-        FROM reached JOIN links USING (class, object) WHERE is_in_routine OR NOT needs_routine)
+        FROM bodies, names WHERE first_word IS NULL AND strpos(body, name) > 0
+    -- IN, CASE, BETWEEN, LIKE and others apply an operator that they do not name.
+    UNION SELECT 'pg_proc'::regclass::oid, routine, 'pg_operator'::regclass::oid, o.oid, false FROM bodies, pg_operator o
+        WHERE o.oid >= 16384 AND oprname IN ('=', '<>', '<', '<=', '>', '>=', '~~', '!~~', '~~*', '!~~*', '~', '!~')),
+reached (runner, class, object, is_in_routine, is_in_query) AS (
+    SELECT relowner, 'pg_class'::regclass::oid, oid, false, false FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p', 'm')
+    UNION SELECT runner, next_class, next_object, is_in_routine OR class = 'pg_proc'::regclass, is_in_query OR class = 'pg_rewrite'::regclass
+        FROM reached JOIN links USING (class, object)
+        WHERE is_in_routine OR NOT needs_routine OR is_in_query AND next_class = 'pg_policy'::regclass)
 SELECT pg_get_userbyid(author), pg_get_userbyid(runner), min(pg_describe_object(class, object, 0) COLLATE "C")
 FROM reached JOIN code USING (class, object)
 WHERE NOT pg_has_role(author, runner, 'SET')
