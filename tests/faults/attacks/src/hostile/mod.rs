@@ -142,7 +142,16 @@ impl Search {
             let mut random = Random(seed);
             let family = *pick(&mut random, &self.families);
             let attack = self.generate(family, &catalog, &mut random);
-            match self.carry_out(&attack, &mut victim, &mut random).await? {
+            let mut same_choices = Random(random.0);
+            let mut outcome = self.carry_out(&attack, &mut victim, &mut random).await?;
+            // The server frees the tables of earlier seeds in the background, which looks the same. A new server has none.
+            if outcome.as_ref().is_err_and(|finding| finding.contains(target::AFTER_ANSWER)) {
+                println!("seed {seed} ({family:?}) is repeated on a new server, because work went on after its answer");
+                drop(victim);
+                victim = self.start().await?;
+                outcome = self.carry_out(&attack, &mut victim, &mut same_choices).await?;
+            }
+            match outcome {
                 Ok(state) => {
                     if self.is_verbose {
                         println!("seed {seed} ({family:?}) ends with {state}\n{attack}");

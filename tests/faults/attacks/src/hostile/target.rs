@@ -19,6 +19,9 @@ pub(super) const SUCCESS: &str = "00000";
 /// The SQLSTATE of a statement that was stopped.
 pub(super) const CANCELED: &str = "57014";
 
+/// The words of a finding for work that goes on after a statement has ended.
+pub(super) const AFTER_ANSWER: &str = "it was stopped or had failed, and after its answer";
+
 /// The time between two readings of the server's memory and processor time.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 /// A cancel request is repeated, because the server drops one that comes before its statement.
@@ -214,7 +217,7 @@ impl Watch {
             sleep(SAMPLE_INTERVAL).await;
             let used = self.sample()?;
             if let Some(used_at_stop) = used_at_stop {
-                self.check_lateness(used - used_at_stop, "it was stopped or had failed, and after its answer")?;
+                self.check_lateness(used - used_at_stop, AFTER_ANSWER)?;
             }
             idle_samples = if is_busy(self.process) { 0 } else { idle_samples + 1 };
         }
