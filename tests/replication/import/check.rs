@@ -175,7 +175,10 @@ fn code_that_rows_would_run_with_the_rights_of_another_role_is_refused() {
     ];
     let printed = import.fails(&START, &expected);
     let errors = printed.lines().filter_map(|line| line.strip_prefix("error: ROLE ")?.split(':').next());
-    assert_eq!(Vec::from_iter(errors), refused, "{printed}");
+    // A role has one error for each role as which its code can run.
+    let mut errors = Vec::from_iter(errors);
+    errors.dedup();
+    assert_eq!(errors, refused, "{printed}");
     assert_eq!(run(import.target, "SELECT count(*) FROM pg_database WHERE datname = 'app'"), "0");
 
     let trusted = refused.map(|role| ["--trust-role", role]).concat();
