@@ -327,8 +327,10 @@ fn crates_lack_what_they_promise_to_lack() {
     offenders.extend(missing.map(|(folder, ..)| format!("{folder}: has a rule and does not exist")));
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
         for (folder, forbidden, reason) in FORBIDDEN_TEXT {
-            let is_supervision = path == "sql/base/src/supervision.rs" && *forbidden == ["thread_local!"];
-            if is_supervision || path != *folder && !path.starts_with(&format!("{folder}/")) {
+            // The second file has a thread-local value only in its test, which needs a destructor that runs after a thread's body.
+            let may_be_local = ["sql/base/src/supervision.rs", "sql/base/src/thread.rs"].contains(&path.as_str());
+            let is_excused = may_be_local && *forbidden == ["thread_local!"];
+            if is_excused || path != *folder && !path.starts_with(&format!("{folder}/")) {
                 continue;
             }
             for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {

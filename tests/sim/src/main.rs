@@ -118,6 +118,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
     };
+    #[expect(clippy::disallowed_methods, reason = "the thread is joined")]
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
     match run.map(std::thread::JoinHandle::join) {
         Ok(Ok(report)) => {
