@@ -33,7 +33,8 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, Recheck, RecheckStep, SetOperation};
 use crate::proofs::nulls::never_null;
 use crate::rewrite::condition_order::order;
-use crate::rewrite::simplify::with_type;
+use crate::rewrite::locking::has_subplan;
+use crate::rewrite::simplify::{conjuncts, may_substitute, substitute, with_type};
 
 /// Gives a lock, UPDATE, DELETE or MERGE its recheck. The input may gain columns for it. Other operators are left as they are.
 pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
@@ -159,7 +160,10 @@ impl<'a> Builder<'a> {
             Rel::Join { kind: JoinKind::Left, left: preserved, right: nullable, on }
             | Rel::Join { kind: JoinKind::Right, left: nullable, right: preserved, on } => {
                 self.tree(preserved, above);
-                self.nullable(nullable, above, |side| on.iter().for_each(|condition| side.filter(condition.clone())));
+                let repeated = self.repeated(on, &[&**nullable]);
+                self.nullable(nullable, above, |side| {
+                    repeated.into_iter().for_each(|condition| side.filter(condition))
+                });
             }
             Rel::Join { kind: JoinKind::Full, left, right, on } => {
                 // Of two rows that no longer join, the locked one is the result.
@@ -227,15 +231,59 @@ impl<'a> Builder<'a> {
 
     /// Adds the conditions of a filter or an inner join over `inputs`.
     fn conditions(&mut self, conditions: &[Scalar], inputs: &[&Rel], above: Above) {
-        for condition in conditions.iter().filter(|condition| !is_sampling(condition)) {
+        for condition in self.repeated(conditions, inputs).into_iter().filter(|condition| !is_sampling(condition)) {
             // PostgreSQL does not join the subqueries of policies. Below an outer join, the old row may have failed the condition.
-            let joined = match condition {
+            let joined = match &condition {
                 Scalar::Subquery(subquery) if !subquery.is_subplan && !above.has_outer_join && !above.has_barrier => {
                     self.semi_join(subquery, inputs)
                 }
                 _ => None,
             };
-            self.filter(joined.unwrap_or_else(|| condition.clone()));
+            self.filter(joined.unwrap_or(condition));
+        }
+    }
+
+    /// The conditions on the rows of `inputs` that the recheck evaluates again.
+    ///
+    /// A volatile condition that passes the locking clause of a subquery becomes a part of that subquery. The subquery's row stays in the
+    /// recheck as it is, and a second evaluation could reject it.
+    fn repeated(&self, conditions: &[Scalar], inputs: &[&Rel]) -> Vec<Scalar> {
+        let mut repeated = Vec::new();
+        conditions.iter().for_each(|condition| conjuncts(condition.clone(), &mut repeated));
+        repeated.retain(|condition| {
+            let read = ColumnSet::of(condition);
+            let may_pass = condition.is_volatile() && !read.is_empty();
+            !(may_pass && inputs.iter().any(|input| self.reaches_other_lock(input, condition)))
+        });
+        repeated
+    }
+
+    /// Whether a condition on the output of a tree passes a locking clause in it that has no table of this recheck.
+    fn reaches_other_lock(&self, rel: &Rel, condition: &Scalar) -> bool {
+        match rel {
+            Rel::Lock { .. } => {
+                let own = ColumnSet::output(rel);
+                let read = ColumnSet::of(condition);
+                !self.has_locked_table(rel) && read.is_subset(&own) && !has_subplan(condition, &own)
+            }
+            Rel::Map { input, exprs } => {
+                let read = ColumnSet::of(condition);
+                let reads_volatile = exprs.iter().any(|(id, value)| read.contains(*id) && value.is_volatile());
+                if reads_volatile || !may_substitute(condition, exprs) {
+                    return false;
+                }
+                let mut below = condition.clone();
+                substitute(&mut below, exprs);
+                self.reaches_other_lock(input, &below)
+            }
+            Rel::Join { kind: JoinKind::Inner, left, right, .. } => {
+                self.reaches_other_lock(left, condition) || self.reaches_other_lock(right, condition)
+            }
+            Rel::Filter { input, .. }
+            | Rel::Sort { input, .. }
+            | Rel::Join { kind: JoinKind::Left, left: input, .. }
+            | Rel::Join { kind: JoinKind::Right, right: input, .. } => self.reaches_other_lock(input, condition),
+            _ => false,
         }
     }
 

@@ -256,7 +256,7 @@ fn is_key_of(key: &Scalar, side: &ColumnSet, other_side: &ColumnSet) -> bool {
 }
 
 /// Whether a predicate has a subquery that PostgreSQL cannot reduce to one value before it reads the rows with the columns `own`.
-fn has_subplan(predicate: &Scalar, own: &ColumnSet) -> bool {
+pub(crate) fn has_subplan(predicate: &Scalar, own: &ColumnSet) -> bool {
     predicate.any(&|part| {
         let Scalar::Subquery(subquery) = part else { return false };
         matches!(subquery.kind, SubqueryKind::Quantified { .. }) || ColumnSet::free(&subquery.query).intersects(own)
