@@ -16,7 +16,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::read_mostly::ReadMostly;
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
-use alluvium_base::supervision::unsupervised;
+use alluvium_base::supervision::{announce_long_work, unsupervised};
 use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use bytes::Bytes;
@@ -43,6 +43,9 @@ pub const POSTGRES_DATABASE_OID: Oid = 5;
 /// `pg_database.oid` of `template1`.
 pub const TEMPLATE_DATABASE_OID: Oid = 1;
 
+/// Catalogs of different databases that can be read at the same time.
+const READING_STRIPES: usize = 16;
+
 /// Catalog state shared by the sessions of one store. One for each [`Store`].
 pub struct CatalogManager {
     store: Arc<dyn Store>,
@@ -50,6 +53,8 @@ pub struct CatalogManager {
     cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
     /// Held by the session of a replica that reads new statistics.
     reading_statistics: Mutex<()>,
+    /// One of these, chosen by the database's OID, is held while a catalog is brought up to date.
+    reading: [Mutex<()>; READING_STRIPES],
     oids: CatalogOids,
     large_object_oids: LargeObjectOids,
     /// Unused values for [`super::Sequence::state`]. Their high half is an OID.
@@ -200,6 +205,7 @@ impl CatalogManager {
             temporary: TemporaryRegistry::default(),
             cached: ReadMostly::default(),
             reading_statistics: Mutex::default(),
+            reading: Default::default(),
             store,
         })
     }
@@ -249,12 +255,25 @@ impl CatalogManager {
             return Ok(Arc::clone(known));
         }
         // A replica may have to fetch the changed rows. If only statistics are new, one session does, and the others do not wait.
-        let _reading = match &known {
+        let _reading_statistics = match &known {
             Some(known) if self.store.is_standby() && known.version() >= self.store.schema_version() => {
                 let Some(reading) = self.reading_statistics.try_lock() else { return Ok(Arc::clone(known)) };
                 Some(reading)
             }
             _ => None,
+        };
+        drop(known);
+        // This wait comes before the mutex, because another session may need only an older version, which is durable.
+        unsupervised(|| self.store.block_until_durable(Lsn(version)))?;
+        // A catalog row may be large. One session decodes it, and the others take its result.
+        let stripe = &self.reading[database as usize % READING_STRIPES];
+        let _reading = stripe.try_lock().unwrap_or_else(|| {
+            announce_long_work();
+            stripe.lock()
+        });
+        let known = match self.last_read(database) {
+            Some(catalog) if catalog.version() >= version => return Ok(catalog),
+            known => known,
         };
         let read = unsupervised(|| self.read(database, known, version))?;
         self.cached.update(|cached| {
@@ -263,13 +282,9 @@ impl CatalogManager {
                 let present: std::collections::HashSet<Oid> = read.databases().map(|database| database.oid).collect();
                 cached.retain(|known, catalog| present.contains(known) || catalog.version() > read.version());
             }
-            // Another session may have read it at the same time: all go on with the same one.
-            let newest = cached.entry(database).or_insert_with(|| Arc::clone(&read));
-            if newest.version() < read.version() {
-                *newest = read;
-            }
-            Ok(Arc::clone(newest))
-        })
+            cached.insert(database, Arc::clone(&read));
+        });
+        Ok(read)
     }
 
     /// The version that a catalog must have when `applied` is [`Store::catalog_version`]. Automatic ANALYZE commits at any time, and
@@ -417,9 +432,8 @@ impl CatalogManager {
         &self.temporary
     }
 
-    /// Brings `known` up to date, or reads everything.
+    /// Brings `known` up to date, or reads everything. `version` must be durable.
     fn read(&self, database: Oid, known: Option<Arc<Catalog>>, version: u64) -> Result<Arc<Catalog>> {
-        self.store.block_until_durable(Lsn(version))?;
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
         let statement = transaction.begin_query()?;
         let snapshot = statement.snapshot_lsn()?;
