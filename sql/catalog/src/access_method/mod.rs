@@ -28,7 +28,14 @@ use alluvium_types::{DataType, Datum};
 
 pub use self::key_column::KeyColumn;
 pub use self::row_keys::RowKeys;
+use crate::stored::Definition;
 use crate::{Index, IndexMethod};
+
+/// The beginning of the keys that follow all entries of an index, and lead from a row to its entries.
+///
+/// No entry begins like this. A B-tree's begins with a marker below 3, an inverted index uses first bytes up to `C0`, and no value with this
+/// hash is known.
+pub const BACK_REFERENCES: &[u8] = &[0xFF; 32];
 
 /// A kind of index. The defaults are those of a method that is searched only by ranges.
 pub trait AccessMethod: std::fmt::Debug + Send + Sync {
@@ -172,6 +179,11 @@ impl Index {
     /// Whether its build writes [`posting_lists`]. Most terms of GiST have one row, and EXCLUDE checks read its entries directly.
     pub fn has_posting_lists(&self) -> bool {
         self.method == IndexMethod::Gin
+    }
+
+    /// Whether its expressions or its condition call a user-defined function. They can then give another result for the same row.
+    pub fn calls_routines(&self) -> bool {
+        self.definitions().any(Definition::calls_routines)
     }
 
     /// The INCLUDE columns that its entries hold: all, if its method has index-only scans.

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Version of the rows' format.
-const FORMAT_VERSION: u8 = 6;
+const FORMAT_VERSION: u8 = 7;
 
 /// A body longer than this is refused, when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;

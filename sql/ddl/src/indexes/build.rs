@@ -288,9 +288,7 @@ impl IndexBuilder {
             return vectors.push(&self.access, &self.eval, key, row);
         }
         let sorter = &mut self.sorter;
-        self.access.for_each_entry(&self.eval, row, key, &mut self.entry, &mut |stands, entry| {
-            sorter.push(entry, &self.access.entry_value(stands, row, key))
-        })
+        self.access.for_each_item(&self.eval, row, key, &mut self.entry, |_, key, value| sorter.push(key, value))
     }
 
     /// Of a table whose rows are where the snapshot has them.

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange, ProbedLocks, Store, Suspension, TableLockMode};
+use alluvium_base::store::{KeyRange, ProbedLocks, Store, Suspension, TableLockMode};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{BuildStage, Index, Table};
 use alluvium_executor::table::IndexAccess;
@@ -132,7 +132,7 @@ impl DdlTransaction<'_> {
                 })
             })
         })?;
-        let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+        let mut cursor = access.scan(&statement, KeyRange::ALL)?;
         while cursor.advance()? {
             statement.interrupt().check()?;
             missing -= 1;

@@ -74,8 +74,8 @@ impl Drop for WrittenKeys<'_> {
     }
 }
 
-/// The keys and values of a row's entries, ascending.
-type Entries = Vec<(Vec<u8>, Vec<u8>)>;
+/// The keys and values that an index stores for a row, ascending.
+type Items = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl DdlTransaction<'_> {
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
@@ -225,8 +225,13 @@ impl Build {
                         (old.as_deref().map(|row| (key, row)), new.as_deref().map(|row| (key, row, &[][..])));
                     return self.access.change_vector(work.write_context(&statement), table, old, new);
                 }
-                let (old, new) =
-                    (self.entries(table, &self.snapshot, key, old)?, self.entries(table, &snapshot, key, new)?);
+                let new = self.items(table, &snapshot, key, new)?;
+                if self.access.has_back_references() {
+                    let listed = self.access.take_back_reference(&statement, key)?;
+                    self.access.remove(&statement, listed.iter().map(|(_, entry)| entry.as_slice()))?;
+                    return new.iter().try_for_each(|(key, value)| added.push(key, value));
+                }
+                let old = self.items(table, &self.snapshot, key, old)?;
                 let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
                 self.access.remove(&statement, gone.map(|(entry, _)| entry.as_slice()))?;
                 let mut missing = new.iter().filter(|entry| old.binary_search(entry).is_err());
@@ -257,18 +262,18 @@ impl Build {
         Ok(row)
     }
 
-    /// The entries of a version of a row; none where the row does not exist.
-    fn entries(&self, table: &Table, snapshot: &Statement, key: &[u8], stored: Option<&[u8]>) -> Result<Entries> {
-        let mut entries = Entries::new();
+    /// The items that the index stores for a version of a row; none where the row does not exist.
+    fn items(&self, table: &Table, snapshot: &Statement, key: &[u8], stored: Option<&[u8]>) -> Result<Items> {
+        let mut items = Items::new();
         if let Some(stored) = stored {
             let row = self.decode(table, snapshot, stored)?;
-            self.access.for_each_entry(&self.eval, &row, key, &mut Vec::new(), &mut |kind, entry| {
-                entries.push((entry.to_vec(), self.access.entry_value(kind, &row, key).into_owned()));
+            self.access.for_each_item(&self.eval, &row, key, &mut Vec::new(), |_, key, value| {
+                items.push((key.to_vec(), value.to_vec()));
                 Ok(())
             })?;
         }
-        entries.sort_unstable();
-        Ok(entries)
+        items.sort_unstable();
+        Ok(items)
     }
 }
 

@@ -36,6 +36,8 @@ pub struct RowBatch {
     rows: Entries,
     /// For each index.
     indexes: Vec<Entries>,
+    /// The back references of the rows: their trees, and the places of their keys and values.
+    back_references: Vec<(TreeId, Entry)>,
     /// A batch was full: the next one will be.
     full_before: bool,
     /// Whether it is flushed together with others, and not by itself when it is full.
@@ -43,6 +45,8 @@ pub struct RowBatch {
     encoder: RowEncoder,
     /// The key and the version of the row that was added last.
     key: Vec<u8>,
+    /// Scratch space for the key of an entry.
+    entry: Vec<u8>,
     version: RowVersion,
 }
 
@@ -73,9 +77,11 @@ impl RowBatch {
             bytes: Vec::new(),
             rows: Entries::default(),
             indexes: access.indexes().iter().map(|_| Entries::default()).collect(),
+            back_references: Vec::new(),
             full_before: false,
             encoder: RowEncoder::new(),
             key: Vec::new(),
+            entry: Vec::new(),
             version: RowVersion::FROZEN,
         }
     }
@@ -98,6 +104,7 @@ impl RowBatch {
             // Entries of this row lie behind those of the rows before it.
             let of_row = |entry: &mut Entry| entry.key.start >= start;
             self.all_entries().for_each(|entries| while entries.entries.pop_if(of_row).is_some() {});
+            while self.back_references.pop_if(|(_, entry)| of_row(entry)).is_some() {}
         }
         added?;
         self.full_before |= self.is_full();
@@ -140,21 +147,25 @@ impl RowBatch {
                 index.change_vector(context, self.access.table(), None, Some((&self.key, row, &[])))?;
                 continue;
             }
-            if !index.is_by_value() {
-                index.for_each_entry(context.eval, row, &self.key, &mut Vec::new(), &mut |_, entry| {
-                    let start = bytes.len();
-                    bytes.extend_from_slice(entry);
-                    entries.entries.push(Entry { key: start..bytes.len(), value: 0..0, exclusive: false });
-                    Ok(())
-                })?;
-                continue;
+            let earlier_count = entries.entries.len();
+            index.for_each_item(context.eval, row, &self.key, &mut self.entry, |stands, key, value| {
+                let start = bytes.len();
+                bytes.extend_from_slice(key);
+                let middle = bytes.len();
+                bytes.extend_from_slice(value);
+                let exclusive = stands == Some(IndexEntry::Exclusive);
+                let entry = Entry { key: start..middle, value: middle..bytes.len(), exclusive };
+                match stands {
+                    Some(_) => entries.entries.push(entry),
+                    None => self.back_references.push((index.tree(), entry)),
+                }
+                Ok(())
+            })?;
+            // Claims find the entry of a row by the row's number, so a row that a partial index leaves out gets an empty one.
+            if index.is_by_value() && entries.entries.len() == earlier_count {
+                let empty = bytes.len()..bytes.len();
+                entries.entries.push(Entry { key: empty.clone(), value: empty, exclusive: false });
             }
-            let start = bytes.len();
-            let stands = index.entry_key(context.eval, row, &self.key, bytes)?;
-            let exclusive = stands == IndexEntry::Exclusive;
-            let end = if stands == IndexEntry::Absent { start } else { bytes.len() };
-            bytes.extend_from_slice(&index.entry_value(stands, row, &self.key));
-            entries.entries.push(Entry { key: start..end, value: end..bytes.len(), exclusive });
         }
         Ok(())
     }
@@ -259,7 +270,11 @@ impl RowBatch {
         });
         self.flushed += self.rows.entries.len() as u64;
         self.all_entries().for_each(|entries| entries.entries.clear());
-        written
+        let back_references = std::mem::take(&mut self.back_references);
+        written?;
+        back_references
+            .into_iter()
+            .try_for_each(|(tree, entry)| context.statement.put(tree, &bytes[entry.key], bytes.slice(entry.value)))
     }
 }
 

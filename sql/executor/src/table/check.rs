@@ -10,8 +10,10 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, Statement};
 use alluvium_catalog::Table;
+use alluvium_catalog::access_method::BACK_REFERENCES;
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
+use bytes::Bytes;
 
 use super::{IndexAccess, TableAccess};
 
@@ -46,12 +48,14 @@ pub fn check_table(
 ) -> Result<()> {
     let access = TableAccess::new(table, eval);
     let mut expected = vec![Tally::default(); access.indexes().len()];
+    let mut expected_references = expected.clone();
     let (mut entry, mut numbers) = (Vec::new(), Tally::default());
     each_row(&access, statement, found, &mut |row, key, stored| {
         access.codec().out_of_line(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
-        for (index, tally) in access.indexes().iter().zip(&mut expected) {
-            index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
-                tally.add(entry, &index.entry_value(stands, row, key));
+        for (position, index) in access.indexes().iter().enumerate() {
+            index.for_each_item(eval, row, key, &mut entry, |stands, key, value| {
+                let tallies = if stands.is_some() { &mut expected } else { &mut expected_references };
+                tallies[position].add(key, value);
                 Ok(())
             })?;
         }
@@ -94,9 +98,24 @@ pub fn check_table(
             };
             found(&index.index().name, text.to_owned())?;
             name_differences(&access, position, statement, eval, found)?;
+        } else if index.has_back_references()
+            && index.index().is_complete()
+            && stored_back_references(index, statement)? != expected_references[position]
+        {
+            found(&index.index().name, "has back references that do not match its entries".to_owned())?;
         }
     }
     Ok(())
+}
+
+fn stored_back_references(index: &IndexAccess, statement: &Statement) -> Result<Tally> {
+    let range = KeyRange::prefix(Bytes::from_static(BACK_REFERENCES));
+    let mut cursor = statement.scan(index.tree(), range, Direction::Forward)?;
+    let mut stored = Tally::default();
+    while cursor.advance()? {
+        stored.add(cursor.key(), cursor.value());
+    }
+    Ok(stored)
 }
 
 /// Takes a row that decodes, its key, and the row as it is stored.

@@ -60,7 +60,7 @@ pub(super) fn runs_code(index: &Index, eval: &EvalContext) -> bool {
         found.is_some_and(|found| matches!(found.kind, CustomTypeKind::Enum(_)))
     };
     let may_have_domain = |on: &Dependency| matches!(on, Dependency::Type(oid) if !is_enum(*oid));
-    index.definitions().any(|found| found.calls_routines() || found.dependencies().iter().any(may_have_domain))
+    index.calls_routines() || index.definitions().any(|found| found.dependencies().iter().any(may_have_domain))
 }
 
 /// The generated columns of a table, which follow from the others.

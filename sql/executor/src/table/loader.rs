@@ -148,9 +148,8 @@ impl TableLoader {
         self.push_row()?;
         self.push_vectors(context, row)?;
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
-            let key = &self.key;
-            index.for_each_entry(context.eval, row, key, &mut self.entry, &mut |stands, entry| {
-                entries.push(entry, &index.entry_value(stands, row, key))
+            index.for_each_item(context.eval, row, &self.key, &mut self.entry, |_, key, value| {
+                entries.push(key, value)
             })?;
         }
         Ok(())

@@ -75,12 +75,16 @@ impl IndexAccess {
             return Ok(());
         }
         let values = |row: Option<&[Datum]>| row.map_or(Ok(None), |row| self.values(context.eval, row));
-        let (before, after) = (values(old.map(|old| old.1))?, values(new.map(|new| new.1))?);
+        // A user-defined function may have given another result when the old version was written, so any row may have a place.
+        let is_repeatable = !self.index().calls_routines();
+        let before = values(old.filter(|_| is_repeatable).map(|old| old.1))?;
+        let after = values(new.map(|new| new.1))?;
         let stays = versions.is_some() && after.is_some();
-        if let Some(((key, _), before)) = old.zip(before) {
+        if let Some((key, _)) = old.filter(|_| before.is_some() || !is_repeatable) {
+            let is_unchanged = |(before, after): (&Row, &Row)| (0..after.len()).all(|at| is_same(before, after, at));
             if !stays {
                 self.put_pending(context, key, None)?;
-            } else if after.as_ref().is_some_and(|after| (0..after.len()).all(|at| is_same(&before, after, at))) {
+            } else if before.as_ref().zip(after.as_ref()).is_some_and(is_unchanged) {
                 return Ok(());
             }
         }

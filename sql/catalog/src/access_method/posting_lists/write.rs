@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::read::{SkipScan, below};
 use super::{LATER_SUMMARY, LIST_BYTES, LISTS, ListReader, ListWriter, SINGLES, SUMMARY, TOMBSTONES, key_in};
+use crate::access_method::BACK_REFERENCES;
 use crate::terms::row_key;
 
 /// A loader that takes entries and writes lists.
@@ -30,10 +31,24 @@ impl ListLoader {
         self.list.bytes.clear();
         Ok(())
     }
+
+    /// Writes the last list and the summary. It does nothing if there were no entries, or if it has been called before.
+    fn close_lists(&mut self) -> Result<()> {
+        if !self.list.bytes.is_empty() {
+            self.close_list()?;
+            self.tree.push(&[SUMMARY], &self.greatest_row_key)?;
+        }
+        Ok(())
+    }
 }
 
 impl BulkLoader for ListLoader {
     fn push(&mut self, entry: &[u8], value: &[u8]) -> Result<BulkPush> {
+        // These follow all entries, and are stored as they are.
+        if entry.starts_with(BACK_REFERENCES) {
+            self.close_lists()?;
+            return self.tree.push(entry, value);
+        }
         assert!(entry[0] < LISTS && value.is_empty(), "{entry:?} = {value:?} is no entry of an inverted index");
         if entry <= self.list.last.as_slice() {
             return Ok(BulkPush::OutOfOrder);
@@ -50,10 +65,7 @@ impl BulkLoader for ListLoader {
     }
 
     fn finish(mut self: Box<Self>) -> Result<()> {
-        if !self.list.bytes.is_empty() {
-            self.close_list()?;
-            self.tree.push(&[SUMMARY], &self.greatest_row_key)?;
-        }
+        self.close_lists()?;
         self.tree.finish()
     }
 }

@@ -272,9 +272,11 @@ impl TableAccess {
     /// An unchecked index counts too, as far as it has the entries: see [`TableAccess::is_taken_over`].
     fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
         for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
-            let is_same =
-                |old: &[Datum]| index.columns().iter().all(|key| same_value(&old[key.column], &new[key.column]));
-            if index.is_plain() && old.is_some_and(is_same) {
+            let is_same = |old: &[Datum]| match index.is_plain() {
+                true => index.columns().iter().all(|key| same_value(&old[key.column], &new[key.column])),
+                false => !index.is_changed_by(old, new),
+            };
+            if old.is_some_and(is_same) {
                 continue;
             }
             let unique_key = |row: &[Datum]| -> Result<Option<Vec<u8>>> {
@@ -361,9 +363,18 @@ impl TableAccess {
         }
         context.statement.put(self.table.tree, &new_key, stored)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
-        for index in &self.indexes {
+        for (position, index) in self.indexes.iter().enumerate() {
             let mut held = index.columns().iter().map(|column| &column.column).chain(index.included());
-            if !moved && index.is_plain() && held.all(|column| same_value(&old[*column], &new[*column])) {
+            let is_same = match index.is_plain() {
+                true => held.all(|column| same_value(&old[*column], &new[*column])),
+                false => !index.is_changed_by(old, new),
+            };
+            if !moved && is_same {
+                continue;
+            }
+            if index.has_back_references() {
+                self.delete_referenced_entries(context, index, key, old)?;
+                self.insert_entry(context, position, new, &new_key)?;
                 continue;
             }
             if !index.is_by_value() {
@@ -407,20 +418,58 @@ impl TableAccess {
         long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
-            index.for_stored_row(context.eval, || {
-                if index.cells().is_some() {
-                    return index.change_vector(context, &self.table, Some((key, row)), None);
-                }
-                if !index.is_by_value() {
-                    let entries = index.entry_keys(context.eval, row, key)?;
-                    return index.remove(context.statement, entries.iter().map(Vec::as_slice));
-                }
-                index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {
-                    self.delete_entry(context, index, stands, entry)
-                })
-            })?;
+            if index.has_back_references() {
+                self.delete_referenced_entries(context, index, key, row)?;
+            } else {
+                self.delete_computed_entries(context, index, key, row, &mut entry)?;
+            }
         }
         Ok(())
+    }
+
+    /// Deletes the entries that a row would get if it were written now. `entry` is scratch space.
+    #[inline]
+    fn delete_computed_entries(
+        &self,
+        context: WriteContext<'_>,
+        index: &IndexAccess,
+        key: &[u8],
+        row: &[Datum],
+        entry: &mut Vec<u8>,
+    ) -> Result<()> {
+        index.for_stored_row(context.eval, || {
+            if index.cells().is_some() {
+                return index.change_vector(context, &self.table, Some((key, row)), None);
+            }
+            if !index.is_by_value() {
+                let entries = index.entry_keys(context.eval, row, key)?;
+                return index.remove(context.statement, entries.iter().map(Vec::as_slice));
+            }
+            index.for_each_entry(context.eval, row, key, entry, &mut |stands, entry| {
+                self.delete_entry(context, index, stands, entry)
+            })
+        })
+    }
+
+    /// Deletes the back reference of a row, and the entries that it lists.
+    fn delete_referenced_entries(
+        &self,
+        context: WriteContext<'_>,
+        index: &IndexAccess,
+        key: &[u8],
+        row: &[Datum],
+    ) -> Result<()> {
+        let mut listed = index.take_back_reference(context.statement, key)?;
+        // An unchecked index may lag behind its table, and have caught up when this transaction commits. The list may then be that of an
+        // earlier version of the row, whose unique key has passed to another row. The build counts the entries of a unique index at its end.
+        if index.index().is_unchecked() {
+            listed.retain(|(stands, _)| *stands != Entry::Exclusive);
+            self.delete_computed_entries(context, index, key, row, &mut Vec::new())?;
+        }
+        if !index.is_by_value() {
+            return index.remove(context.statement, listed.iter().map(|(_, entry)| entry.as_slice()));
+        }
+        listed.iter().try_for_each(|(stands, entry)| self.delete_entry(context, index, *stands, entry))
     }
 
     /// Replaces the entries of a row in an inverted index; those of terms that stay are not touched.
@@ -471,11 +520,11 @@ impl TableAccess {
 
     fn insert_entry(&self, context: WriteContext<'_>, position: usize, row: &[Datum], row_key: &[u8]) -> Result<()> {
         let index = &self.indexes[position];
-        index.for_each_entry(context.eval, row, row_key, &mut Vec::with_capacity(32), &mut |stands, entry| {
-            if stands == Entry::Exclusive {
-                self.require_free(context, UniqueKey::Index(position), entry, row)?;
+        index.for_each_item(context.eval, row, row_key, &mut Vec::with_capacity(32), |stands, key, value| {
+            if stands == Some(Entry::Exclusive) {
+                self.require_free(context, UniqueKey::Index(position), key, row)?;
             }
-            context.statement.put(index.tree(), entry, Bytes::copy_from_slice(&index.entry_value(stands, row, row_key)))
+            context.statement.put(index.tree(), key, Bytes::copy_from_slice(value))
         })
     }
 

@@ -1,11 +1,16 @@
 //! A secondary index of a table: its entries, and scans of them.
 
+mod back_reference;
+
 use std::borrow::Cow;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, PeekVisitor, Statement};
-use alluvium_catalog::access_method::{self, AccessMethod, IndexReader, KeyColumn, Ranges, posting_lists};
+use alluvium_catalog::access_method::{
+    self, AccessMethod, BACK_REFERENCES, IndexReader, KeyColumn, Ranges, posting_lists,
+};
 use alluvium_catalog::{Index, IndexColumn, Oid, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
@@ -15,6 +20,7 @@ use alluvium_types::collation::VERSION;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use alluvium_vector::VectorIndex;
+use bytes::Bytes;
 
 use super::codec::check_key_length;
 use super::computed::{CompiledIndex, runs_code};
@@ -47,6 +53,7 @@ pub struct IndexAccess {
     bound: Option<Result<CompiledIndex>>,
     /// The owner of the table, if the expressions or the condition may run the code of a role.
     code_owner: Option<Oid>,
+    has_back_references: bool,
     method: &'static dyn AccessMethod,
     /// The answer of the method, which every search and write needs.
     ranges: Ranges,
@@ -72,6 +79,8 @@ impl IndexAccess {
             tree: index.tree(),
             bound,
             code_owner: runs_code(index, eval).then_some(table.owner),
+            // A vector index finds the place of a row by the row's key anyway.
+            has_back_references: index.calls_routines() && !index.method.is_vector(),
             method,
             ranges: method.ranges(),
             included: index.stored_columns().to_vec(),
@@ -118,8 +127,34 @@ impl IndexAccess {
     }
 
     /// A forward scan of its entries, listed ones included. Long keys stay abbreviated.
-    pub(super) fn scan(&self, statement: &Statement, range: KeyRange) -> Result<Box<dyn Cursor>> {
-        posting_lists::scan(statement, self.tree, range, self.index.has_posting_lists())
+    pub fn scan(&self, statement: &Statement, range: KeyRange) -> Result<Box<dyn Cursor>> {
+        posting_lists::scan(statement, self.tree, self.of_entries(range), self.index.has_posting_lists())
+    }
+
+    /// A range without the back references, which follow the entries. A scan of posting lists ends before them by itself.
+    #[inline]
+    fn of_entries(&self, mut range: KeyRange) -> KeyRange {
+        if self.has_back_references && !self.index.has_posting_lists() && range.upper == Bound::Unbounded {
+            range.upper = Bound::Excluded(Bytes::from_static(BACK_REFERENCES));
+        }
+        range
+    }
+
+    /// Whether it lists the entries of each row, so that they are removed without being computed again.
+    pub fn has_back_references(&self) -> bool {
+        self.has_back_references
+    }
+
+    /// Deletes the back reference of a row that nobody else can change, and returns the entries that it listed.
+    pub fn take_back_reference(&self, statement: &Statement, row_key: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>> {
+        assert!(self.has_back_references, "index \"{}\" has no back references", self.index.name);
+        let key = back_reference::key(row_key);
+        let value = statement.get_latest(self.tree, &key)?;
+        // A concurrent build may add an absent one before this transaction commits.
+        if value.is_some() || self.index.is_unchecked() {
+            statement.delete(self.tree, &key)?;
+        }
+        back_reference::entries(&value.unwrap_or_default(), row_key)
     }
 
     /// Removes entries of one row, without locking them.
@@ -171,6 +206,12 @@ impl IndexAccess {
                 .bound
                 .as_ref()
                 .is_some_and(|bound| bound.as_ref().map_or(true, |bound| bound.reads.contains(&column)))
+    }
+
+    /// Whether an update changes a column that the key or the value of an entry depends on. True is always safe.
+    pub(super) fn is_changed_by(&self, old: &[Datum], new: &[Datum]) -> bool {
+        let is_held = |column: usize| self.reads(column) || self.included.contains(&column);
+        (0..old.len()).any(|column| is_held(column) && !old[column].is_identical(&new[column]))
     }
 
     /// Runs something that computes the entry of a row which the statement does not write: it deletes or finds the row.
@@ -252,7 +293,7 @@ impl IndexAccess {
 
     /// The value of a row's entry.
     #[inline]
-    pub fn entry_value<'k>(&self, stands: Entry, row: &[Datum], row_key: &'k [u8]) -> Cow<'k, [u8]> {
+    pub(super) fn entry_value<'k>(&self, stands: Entry, row: &[Datum], row_key: &'k [u8]) -> Cow<'k, [u8]> {
         let row_key: &[u8] = if matches!(stands, Entry::Exclusive | Entry::SharedAbbreviated) { row_key } else { &[] };
         if self.included.is_empty() || stands == Entry::Absent {
             return Cow::Borrowed(row_key);
@@ -316,6 +357,27 @@ impl IndexAccess {
             check_key_length(entry, MAX_KEY_BYTES, &self.index.name)?;
             each(Entry::Shared, entry)
         })
+    }
+
+    /// Gives `each` the keys and values that the index stores for a row, in ascending order: the row's entries with their kinds, and then
+    /// its back reference, which has no kind. `entry` is scratch space.
+    #[inline]
+    pub fn for_each_item(
+        &self,
+        eval: &EvalContext,
+        row: &[Datum],
+        row_key: &[u8],
+        entry: &mut Vec<u8>,
+        mut each: impl FnMut(Option<Entry>, &[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut listed = Vec::new();
+        self.for_each_entry(eval, row, row_key, entry, &mut |stands, entry| {
+            if self.has_back_references {
+                back_reference::append(&mut listed, stands, entry, row_key);
+            }
+            each(Some(stands), entry, &self.entry_value(stands, row, row_key))
+        })?;
+        if listed.is_empty() { Ok(()) } else { each(None, &back_reference::key(row_key), &listed) }
     }
 
     /// XX001 for an entry whose row does not exist.
@@ -389,7 +451,7 @@ impl IndexCursor {
         range: KeyRange,
         direction: Direction,
     ) -> Result<Self> {
-        Runs::open(statement, index.tree(), range, direction).map(Self)
+        Runs::open(statement, index.tree(), index.of_entries(range), direction).map(Self)
     }
 
     /// [`Cursor::peek`] at the stored entries.
