@@ -49,6 +49,7 @@ pub mod state_machine;
 mod store;
 pub mod stream;
 pub mod survivor;
+pub mod time;
 mod wire;
 
 pub use node::ClusterView;
