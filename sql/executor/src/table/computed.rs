@@ -9,7 +9,7 @@ use alluvium_catalog::{Catalog, CustomTypeKind, Index, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::{BoundIndex, bind, index_reads};
 use alluvium_types::functions::{EvalContext, Volatility};
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{BaseType, DataType, Datum, Row};
 
 use super::built_in_calls::{BuiltInCalls, TableCalls};
 use crate::RowProgram;
@@ -21,6 +21,8 @@ pub(super) struct CompiledIndex {
     expressions: usize,
     /// The columns that the program reads.
     pub(super) reads: Vec<usize>,
+    /// See [`depends_on_definitions`].
+    pub(super) depends_on_definitions: bool,
 }
 
 impl std::fmt::Debug for CompiledIndex {
@@ -36,6 +38,7 @@ impl CompiledIndex {
             program: RowProgram::in_session(&bound.lowered, Arc::new(eval.without_session()))?,
             reads: (0..table.columns.len()).filter(|column| bound.reads(*column)).collect(),
             expressions: bound.expressions.len(),
+            depends_on_definitions: names_text_search_object(index) || bound.lowered.iter().any(depends_on_definitions),
         })
     }
 
@@ -50,6 +53,23 @@ impl CompiledIndex {
             codes[..self.expressions].iter().map(|code| code.eval(row, context)).collect::<Result<_>>().map(Some)
         })
     }
+}
+
+/// Whether an index names a text search configuration or dictionary that is not built in, and so can be altered.
+fn names_text_search_object(index: &Index) -> bool {
+    index.definitions().any(|found| found.dependencies().iter().any(|on| matches!(on, Dependency::TextSearch(_))))
+}
+
+/// Whether DDL can change the result of an expression without a rebuild of its index: a row can gain attributes, and a column can name
+/// any text search configuration.
+fn depends_on_definitions(expr: &Expr) -> bool {
+    let mut depends = match expr.data_type().base {
+        BaseType::Record => true,
+        BaseType::Regconfig | BaseType::Regdictionary => !matches!(expr, Expr::Literal { .. }),
+        _ => false,
+    };
+    expr.for_each_child(&mut |child| depends = depends || depends_on_definitions(child));
+    depends
 }
 
 /// Whether the expressions or the condition of an index may run a user-defined function or the check of a domain.

@@ -8,7 +8,7 @@
 //!              value = the row's key in a unique index's entries without NULL, else empty; with INCLUDE, see [`included`]
 //!              a key that is too long for the tree is abbreviated, see [`long_key`]
 //!              a partial index has entries only for rows that meet its condition
-//!              an index that calls a user-defined function also lists the entries of each row, see `index/back_reference.rs`
+//!              an index whose expressions can change their result also lists the entries of each row, see `index/back_reference.rs`
 //!              the entries of a vector index do not follow from single rows, see [`vector`]
 //! ```
 //!

@@ -75,8 +75,8 @@ impl IndexAccess {
             return Ok(());
         }
         let values = |row: Option<&[Datum]>| row.map_or(Ok(None), |row| self.values(context.eval, row));
-        // A user-defined function may have given another result when the old version was written, so any row may have a place.
-        let is_repeatable = !self.index().calls_routines();
+        // If the expressions may have given another result when the old version was written, any row may have a place.
+        let is_repeatable = self.is_repeatable();
         let before = values(old.filter(|_| is_repeatable).map(|old| old.1))?;
         let after = values(new.map(|new| new.1))?;
         let stays = versions.is_some() && after.is_some();

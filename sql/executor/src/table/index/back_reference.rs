@@ -1,9 +1,9 @@
-//! Back references, which lead from a row to its entries in an index whose expressions or condition call a user-defined function.
+//! Back references, which lead from a row to its entries in an index whose expressions or condition can change their result.
 //!
-//! The entries of a row are normally computed again when the row is replaced or deleted. A user-defined function is only declared
-//! immutable. Its result can depend on the search path, on a setting or on a table, and its body can be replaced. Computing the entries
-//! again would then leave the true ones behind, and could remove those of another row. So such an index stores, for each row that has
-//! entries, one more item that lists them.
+//! The entries of a row are normally computed again when the row is replaced or deleted. But a user-defined function is only declared
+//! immutable: its result can depend on the search path, on a setting or on a table, and its body can be replaced. A text search
+//! configuration can be altered, and a row type can gain attributes. Computing the entries again would then leave the true ones behind,
+//! and could remove those of another row. So such an index stores, for each row that has entries, one more item that lists them.
 //!
 //! ```text
 //! key     BACK_REFERENCES · the row's key; abbreviated like any long key

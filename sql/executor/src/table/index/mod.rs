@@ -53,7 +53,8 @@ pub struct IndexAccess {
     bound: Option<Result<CompiledIndex>>,
     /// The owner of the table, if the expressions or the condition may run the code of a role.
     code_owner: Option<Oid>,
-    has_back_references: bool,
+    /// Whether a row always gets the same entries. It holds for the whole life of the tree, and is false if the index cannot be bound.
+    is_repeatable: bool,
     method: &'static dyn AccessMethod,
     /// The answer of the method, which every search and write needs.
     ranges: Ranges,
@@ -73,14 +74,16 @@ impl IndexAccess {
             false => (!index.is_plain()).then(|| CompiledIndex::new(index, table, eval)),
         };
         let method = access_method::of(Some(&**index));
+        let runs_code = runs_code(index, eval);
+        let is_fixed = |bound: &Result<CompiledIndex>| bound.as_ref().is_ok_and(|bound| !bound.depends_on_definitions);
+        let is_repeatable = index.is_plain() || !runs_code && bound.as_ref().is_some_and(is_fixed);
         Self {
             index: Arc::clone(index),
             columns: table.key_columns(Some(&**index)),
             tree: index.tree(),
             bound,
-            code_owner: runs_code(index, eval).then_some(table.owner),
-            // A vector index finds the place of a row by the row's key anyway.
-            has_back_references: index.calls_routines() && !index.method.is_vector(),
+            code_owner: runs_code.then_some(table.owner),
+            is_repeatable,
             method,
             ranges: method.ranges(),
             included: index.stored_columns().to_vec(),
@@ -134,20 +137,31 @@ impl IndexAccess {
     /// A range without the back references, which follow the entries. A scan of posting lists ends before them by itself.
     #[inline]
     fn of_entries(&self, mut range: KeyRange) -> KeyRange {
-        if self.has_back_references && !self.index.has_posting_lists() && range.upper == Bound::Unbounded {
+        if self.has_back_references() && !self.index.has_posting_lists() && range.upper == Bound::Unbounded {
             range.upper = Bound::Excluded(Bytes::from_static(BACK_REFERENCES));
         }
         range
     }
 
     /// Whether it lists the entries of each row, so that they are removed without being computed again.
+    #[inline]
     pub fn has_back_references(&self) -> bool {
-        self.has_back_references
+        // A vector index finds the place of a row by the row's key anyway.
+        !self.is_repeatable && !self.index.method.is_vector()
+    }
+
+    /// Whether a row always gets the same entries, so that they can be computed again in order to find them.
+    pub(super) fn is_repeatable(&self) -> bool {
+        self.is_repeatable
     }
 
     /// Deletes the back reference of a row that nobody else can change, and returns the entries that it listed.
     pub fn take_back_reference(&self, statement: &Statement, row_key: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>> {
-        assert!(self.has_back_references, "index \"{}\" has no back references", self.index.name);
+        assert!(self.has_back_references(), "index \"{}\" has no back references", self.index.name);
+        // Whether an index that cannot be bound has back references is not known.
+        if let Some(Err(error)) = &self.bound {
+            return Err(error.clone());
+        }
         let key = back_reference::key(row_key);
         let value = statement.get_latest(self.tree, &key)?;
         // A concurrent build may add an absent one before this transaction commits.
@@ -372,7 +386,7 @@ impl IndexAccess {
     ) -> Result<()> {
         let mut listed = Vec::new();
         self.for_each_entry(eval, row, row_key, entry, &mut |stands, entry| {
-            if self.has_back_references {
+            if self.has_back_references() {
                 back_reference::append(&mut listed, stands, entry, row_key);
             }
             each(Some(stands), entry, &self.entry_value(stands, row, row_key))
