@@ -246,7 +246,7 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     assert!(String::from_utf8_lossy(&restored.stderr).contains("(committed at 2"), "{restored:?}");
     ctl.run("branch delete damaged --yes");
     ctl.run("branch delete dropped --yes");
-    assert!(!ctl.run("branch list").contains("damaged"));
+    wait_for("the deletion", || !ctl.run("branch list").contains("damaged"));
     assert_eq!(query(program.address, "SELECT min(id) FROM t"), "-2");
     assert_eq!(program.check(), "");
     program.stop();

@@ -319,6 +319,11 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     assert_says(&format!("{without_backups} --force"), "accepts writes again");
     is_writable();
 
+    run(old, "CREATE EXTENSION pg_cron; SELECT cron.schedule('0 0 1 1 *', 'SELECT')");
+    run(old, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+    let identity = "SELECT system_identifier, timeline_id FROM pg_control_system(), pg_control_checkpoint()";
+    let identity_before = run(old, identity);
+    let count_before: u64 = run(old, COUNT).parse().expect("a number");
     cluster.compute_options = ["--standby", "--takeover-after", "10min"].map(str::to_owned).into();
     let successor = cluster.another_compute("127.0.0.1:0", "successor");
     let client = harness::connect(&harness::config(old)).await;
@@ -344,6 +349,12 @@ async fn a_switchover_loses_nothing_and_leaves_one_region_writable() {
     let second = Program::start_with(&path.join("second"), &["--store", &format!("file://{root}/backups")]);
     let kept: u64 = run(second.address, COUNT).parse().expect("a number");
     assert!(kept >= acknowledged.load(Ordering::Relaxed), "{kept} rows of {acknowledged:?}");
+    // The flows go on, although the command that completed the promotion found the old store fenced.
+    assert_eq!(run(second.address, identity), identity_before);
+    assert_eq!(run(second.address, "SELECT detached FROM cron.job_status"), "f");
+    let inserts =
+        "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, NULL) WHERE data LIKE 'table public.t: INSERT%'";
+    assert_eq!(run(second.address, inserts), (kept - count_before).to_string());
     assert_eq!(second.check(), "");
 }
 

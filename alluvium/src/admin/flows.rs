@@ -1,11 +1,12 @@
 //! The subscriptions, slots, jobs and imports of this process's primaries, for the console.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_control::console::Flow;
 use alluvium_decoding::slots::{Loss, SlotStatus};
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::{ImportStatus, JobStatus, Server};
 use alluvium_types::functions::system::subscription_status::{SubscriptionState, SubscriptionStatus, TableState};
 use parking_lot::Mutex;
@@ -24,23 +25,38 @@ pub fn of_branch(branch: Option<&str>) -> Result<Vec<Flow>> {
     for found in observed::all() {
         if !found.compute.is_replica() && branch.is_none_or(|name| name == &*found.branch) {
             flows.extend(
-                of_server(&found.server)?.into_iter().map(|flow| Flow { branch: found.branch.to_string(), ..flow }),
+                of_server(&found.server, &*found.branch == MAIN_NAME)?
+                    .into_iter()
+                    .map(|flow| Flow { branch: found.branch.to_string(), ..flow }),
             );
         }
     }
     Ok(flows)
 }
 
-fn of_server(server: &Server) -> Result<Vec<Flow>> {
+/// Detached flows have stopped only if `is_main`. Another branch is meant to have copies that do not run.
+fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
     let names: HashMap<u32, String> = server.database_names()?.into_iter().collect();
     let database = |oid: u32| names.get(&oid).cloned().unwrap_or_else(|| oid.to_string());
+    let imports = server.import_statuses()?;
+    // An import detaches the jobs of its database until the cutover.
+    let imported: HashSet<String> = imports.iter().map(|status| status.database.clone()).collect();
+    let as_stopped = |flow: Flow, should_run: bool| {
+        let has_stopped = is_main && should_run && flow.state == "detached";
+        Flow { stopped: has_stopped.then(|| "it is detached, as after a restore".to_owned()), ..flow }
+    };
+    let of_subscription =
+        |status: SubscriptionStatus| as_stopped(subscription(database(status.database), status), true);
+    let of_job = |status: &JobStatus| {
+        let database = database(status.defined_in);
+        let should_run = status.is_active && !imported.contains(&database);
+        as_stopped(job(database, status), should_run)
+    };
     let kinds = [
-        Flow::shown(server.import_statuses()?.into_iter().map(import)),
-        Flow::shown(
-            server.subscription_statuses()?.into_iter().map(|status| subscription(database(status.database), status)),
-        ),
+        Flow::shown(imports.into_iter().map(import)),
+        Flow::shown(server.subscription_statuses()?.into_iter().map(of_subscription)),
         Flow::shown(server.slot_statuses()?.into_iter().map(|status| slot(database(status.slot.database), status))),
-        Flow::shown(server.jobs().iter().map(|status| job(database(status.defined_in), status))),
+        Flow::shown(server.jobs().iter().map(of_job)),
     ];
     Ok(kinds.concat())
 }

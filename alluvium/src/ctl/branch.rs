@@ -164,6 +164,22 @@ fn reached(branch: &Value) -> String {
     }
 }
 
+/// Says what a restore in place does to the replication slots, subscriptions and jobs of a branch.
+async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
+    if is_undoing {
+        eprintln!(
+            "This undoes a restore. The slots, subscriptions and jobs of the saved branch go on; those made since do not."
+        );
+        return;
+    }
+    // Only `control` and `dev` list flows, and only those of a running primary. The general sentence holds without the list.
+    let found = api.get(&format!("{}/replication", path(name))).await.unwrap_or_default();
+    let stopping = list(&found, "flows").iter().filter(|flow| flow["kind"] != "import" && flow["state"] != "detached");
+    let stopping: Vec<String> = stopping.map(|flow| format!("{} {}", text(flow, "kind"), text(flow, "name"))).collect();
+    let listed = if stopping.is_empty() { String::new() } else { format!(": {}", stopping.join(", ")) };
+    eprintln!("Replication slots, subscriptions and jobs stop until this restore is undone{listed}.");
+}
+
 /// Runs one of them. Only a connection string or a list goes to standard output, so that scripts can use it.
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
@@ -192,6 +208,12 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
         }
         BranchCommand::Restore { name, from, point, restore_point, save_as, consent } => {
             let mut body = point.fields()?;
+            let is_present_state = body["lsn"].is_null() && body["time"].is_null();
+            let is_undoing = match from.as_ref().filter(|_| is_present_state) {
+                Some(from) => api.get(&path(from)).await?["formerName"] == name,
+                None => false,
+            };
+            warn_of_flows(api, &name, is_undoing).await;
             body["source"] = from.into();
             body["restorePoint"] = restore_point.into();
             body["saveAs"] = save_as.into();
@@ -199,6 +221,7 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
             consent.confirm(&format!("Restore branch {name}? {effect}"))?;
             let done = api.call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
             let (state, saved) = (reached(&done["branch"]), short_name(&done["saved"]));
+            let state = if is_undoing { "the saved state".to_owned() } else { state };
             eprintln!("branch {name} is restored to {state}; its former state is the branch {saved}");
             eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
             done

@@ -170,6 +170,7 @@ async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<()
         output.note(format!("Commits and branches after {} are lost.", api::text(&found, "recoveryTime")));
         Ok::<_, String>(found)
     };
+    warn_of_flows(false, output);
     let mut outcome = request(arguments.consent.yes).await?;
     if outcome["done"] == false && !arguments.dry_run {
         arguments.consent.confirm(
@@ -302,7 +303,17 @@ pub fn describe(summary: &Summary, output: Output) {
     }
 }
 
+/// Says what a restore does to replication slots, subscriptions and jobs.
+pub fn warn_of_flows(do_continue: bool, output: Output) {
+    output.note(if do_continue {
+        "Replication slots, subscriptions and jobs go on in the new cluster."
+    } else {
+        "Replication slots are lost. Subscriptions and jobs stop until you attach them again."
+    });
+}
+
 fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, output: Output) {
+    warn_of_flows(summary.continues_flows, output);
     if arguments.from_dev.is_some() {
         output.note("Nothing is lost.");
     } else if summary.uses_survivor {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::api::{Api, HttpArguments, list};
-use super::disaster_recovery::describe;
+use super::disaster_recovery::{describe, warn_of_flows};
 use super::output::{Consent, Output, cell, message, size, with_progress};
 use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
 use crate::options::log::SecretOptions;
@@ -219,6 +219,7 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
     if !stores.consent.yes {
         describe(promotion.summary(), output);
     }
+    warn_of_flows(promotion.summary().continues_flows, output);
     stores.consent.confirm("Later commits may be lost, and the other backups in the store are given up. Promote?")?;
     if let Some(mut fencing) = fencing {
         let forced = |step: &str, outcome: Result<(), BackupError>| match outcome {
@@ -267,6 +268,8 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         switchover.check(&fencing).await.map_err(unchanged)?;
     }
     stores.check_writable().await.map_err(unchanged)?;
+    // A store that `promote` has fenced may have lost commits.
+    warn_of_flows(!is_fenced || promotion.summary().continues_flows, output);
     stores.consent.confirm(
         "The first region is disabled for good, and the other backups in the store are given up. Switch over?",
     )?;

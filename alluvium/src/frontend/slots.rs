@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, InterruptReason, Store};
 use alluvium_cluster::branches::replication_slots::{heartbeat, key};
+use alluvium_cluster::origin::restore_of;
 use alluvium_compute::blocking::block_on;
 use alluvium_decoding::slots::{SlotConfig, SlotStore, Slots, Timeline};
 use alluvium_failover::Clients;
@@ -21,6 +22,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::timeline;
 use crate::options::size;
 
 /// The pause between two rounds of maintenance.
@@ -44,15 +46,16 @@ pub struct SlotArguments {
 impl SlotArguments {
     /// The slots of the branch that `store` serves. To be called within a tokio runtime.
     pub fn open(&self, store: &dyn Store, clients: &Clients, branch: BranchId) -> Result<Arc<Slots>> {
-        let lineage = super::timeline::joined();
+        let inherited = timeline::inherited_origin().map(|origin| (origin.timeline, origin.restore));
+        let (log_timeline, restored_us) = inherited.unwrap_or_else(|| restore_of(timeline::joined()));
         // A restore in place changes the branch, and a disaster recovery the log's timeline. Clients read 31 bits.
-        let number = (lineage.timeline << 20).wrapping_add(branch.0 as u32) & 0x7FFF_FFFF;
+        let number = (log_timeline << 20).wrapping_add(branch.0 as u32) & 0x7FFF_FFFF;
         #[expect(clippy::disallowed_methods, reason = "two runs of a compute must differ, also in tests")]
         let compute = rand::random();
         let config = SlotConfig {
             compute,
             is_primary: !store.is_standby(),
-            timeline: Timeline { number, restored_us: lineage.restored_us },
+            timeline: Timeline { number, restored_us },
             max_slots: self.max_replication_slots.into(),
             max_retained_bytes: self.max_slot_wal_keep_size,
         };
@@ -126,7 +129,10 @@ impl SlotStore for InLogService {
     fn system_identifier(&self) -> Result<i64> {
         let identity =
             self.ask(self.directory().load())?.store.ok_or_else(|| unavailable("the log has no identity"))?;
-        let hash = Sha256::digest(identity).iter().take(8).fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
+        let hash = Sha256::digest(timeline::origin_of_store(identity))
+            .iter()
+            .take(8)
+            .fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
         Ok((hash >> 1).cast_signed())
     }
 }

@@ -40,7 +40,7 @@ impl SubscriptionHost for BranchSubscriptions {
             SqlError::new(SqlState::IO_ERROR, format!("could not read the identity of the store: {reason}"))
         };
         let snapshot = block_on(&self.runtime, self.directory.load())?.map_err(|error| failed(&error.to_string()))?;
-        let store = snapshot.store.ok_or_else(|| failed("it has not been recorded"))?;
+        let store = super::timeline::origin_of_store(snapshot.store.ok_or_else(|| failed("it has not been recorded"))?);
         Ok(self.home.get_or_init(|| SubscriptionHome { store, branch: self.branch.0 }).clone())
     }
 

@@ -8,7 +8,7 @@ import { badge, card, h, refill, table } from "./widgets.js";
 const DRAWN = 6;
 const RESTING = ["disabled", "detached", "inactive", "held", "connecting"];
 
-const tone = flow => (flow.error ? "bad" : RESTING.includes(flow.state) ? "plain" : "good");
+const tone = flow => (flow.error || flow.stopped ? "bad" : RESTING.includes(flow.state) ? "plain" : "good");
 const lag = flow => (flow.lagSeconds !== undefined ? duration(flow.lagSeconds) : flow.retainedBytes !== undefined && bytes(flow.retainedBytes));
 
 function side(name, flows, whenEmpty) {
@@ -27,7 +27,7 @@ export function replication() {
   const columns = [
     ["Name", flow => [h("b", flow.name), h("small", flow.kind)]],
     ["Database", flow => flow.database],
-    ["State", flow => [badge(`${tone(flow)}.dot`, flow.state), flow.error && h("small", flow.error)]],
+    ["State", flow => [badge(`${tone(flow)}.dot`, flow.state), (flow.error || flow.stopped) && h("small", flow.error || flow.stopped)]],
     [">Lag", lag],
     ["Detail", flow => flow.detail],
   ];

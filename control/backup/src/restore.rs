@@ -22,6 +22,7 @@ use crate::image::{Image, begin_of, key_of};
 use crate::install::{Renewal, install, superseded};
 use crate::log_source::LogSource;
 use crate::memory_metadata::MemoryMetadata;
+use crate::region::handover;
 use crate::verify::verify_suspects;
 
 /// Attempts to read a consistent image, or to fence, beside a cluster that still runs.
@@ -69,6 +70,8 @@ pub struct Summary {
     pub backup: Option<u64>,
     /// The target ceases to be a store of backups.
     pub consumes_backups: bool,
+    /// It completes a switchover, so replication slots, subscriptions and jobs go on.
+    pub continues_flows: bool,
     /// The log of the surviving node reaches further than the archive.
     pub uses_survivor: bool,
     /// A restore has completed before, and no log has begun with it yet. There is nothing to do.
@@ -230,6 +233,8 @@ impl Restore {
         let finds =
             layers.iter().map(|(key, size)| Expected { key, size_bytes: *size, crc: None }.find(source)).collect();
         concurrently(SMALL_REQUESTS, finds).await?;
+        // Only the store of the backups itself can be the one successor of the database.
+        summary.continues_flows = summary.consumes_backups && handover::is_last(source, &import.image.point).await?;
         if import.layers.is_some() {
             summary.copied_bytes = layers.iter().map(|(_, size_bytes)| size_bytes).sum();
         }
@@ -267,7 +272,7 @@ impl Restore {
             Steps::Nothing => Ok(summary),
             Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), fence, renewal).await,
             Steps::Import(import) => {
-                let Import { image, log, layers, checksums, found } = *import;
+                let Import { mut image, log, layers, checksums, found } = *import;
                 if summary.consumes_backups {
                     let backups = BackupStore::new(target.objects.clone(), renewal.archive);
                     backups.close().await?;
@@ -285,6 +290,9 @@ impl Restore {
                     copy_layers(&image, &checksums, (source, &target.objects), progress).await?;
                 }
                 let lineage = Lineage { log: renewal.archive, timeline, restored_us: renewal.now_us };
+                if summary.continues_flows {
+                    handover::continue_flows(&mut image.point, &lineage).await?;
+                }
                 install(&target, (&image, &log), (lineage, renewal), &held).await?;
                 Ok(summary)
             }

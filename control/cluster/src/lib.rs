@@ -7,6 +7,8 @@
 //! compute/nodes/<name>      the addresses and the state of a node                 Node
 //! compute/operations/<id>   a requested change                                    Operation
 //! branches/expiry/<number>  the time at which a branch is deleted                 u64
+//! branches/former-name/<number>  the name that a saved branch had                 String
+//! branches/origin           the identity that a switchover has kept               Origin
 //! branches/points/<name>    a named point in a branch's history                   RestorePoint
 //! branches/slots/<number>   the replication slots of a branch                     defined by computes
 //! stores/<name>             a bucket that COPY can name, with its credentials     NamedStore
@@ -36,6 +38,7 @@ pub mod log_service;
 pub mod log_zones;
 pub mod memory;
 mod metadata;
+pub mod origin;
 mod shards;
 mod storage;
 mod stores;

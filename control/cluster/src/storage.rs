@@ -226,6 +226,14 @@ impl Storage {
                 (point.branch.to_string(), BranchPoint::At(point.position()))
             }
         };
+        let found = self.require_free_name(name).await?;
+        // The parent may itself be new.
+        self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
+        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now_us() }).await?)
+    }
+
+    /// Refuses the name of a branch, and takes it from one that is being deleted. Returns the directory as it was read.
+    pub(crate) async fn require_free_name(&self, name: &str) -> Result<Snapshot, Refusal> {
         let found = self.directory.load().await?;
         for record in found.branches.values().filter(|record| record.name == name) {
             if record.is_live() {
@@ -233,9 +241,7 @@ impl Storage {
             }
             self.directory.release_name(record.branch).await?;
         }
-        // The parent may itself be new.
-        self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
-        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now_us() }).await?)
+        Ok(found)
     }
 
     /// Waits until all shards of a branch have read the log up to `lsn`; false after [`FOLLOWED_WITHIN`].
@@ -278,6 +284,7 @@ impl Storage {
         self.branches.delete(&record.branch.to_string()).await?;
         self.forget_restore_points(record.branch).await?;
         self.forget_replication_slots(record.branch).await?;
+        self.store_former_name(record.branch, None).await?;
         self.forget_expiry(record.branch).await?;
         Ok(record.name.clone())
     }

@@ -60,6 +60,16 @@ fn unanswered(error: PageError) -> DirectoryError {
     DirectoryError::Refused(format!("the page servers do not answer: {error}"))
 }
 
+fn check_name(name: &str) -> Result<(), DirectoryError> {
+    // A number as a name could be taken for the number of another branch.
+    let has_others = |character: char| character == '/' || character.is_control();
+    if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.parse::<u64>().is_ok() || name.contains(has_others) {
+        let rule = "use 1 to 255 bytes without slashes, and not only digits";
+        return refused(format!("invalid branch name {name:?}: {rule}"));
+    }
+    Ok(())
+}
+
 /// The log in the LSNs of a branch and those it comes from.
 pub fn log_of(
     snapshot: &Snapshot,
@@ -81,12 +91,7 @@ impl Branches {
     /// Makes a branch. Page servers begin to serve it within a second.
     pub async fn create(&self, wanted: &NewBranch<'_>) -> Result<BranchRecord, DirectoryError> {
         let name = wanted.name;
-        // A number as a name could be taken for the number of another branch.
-        let has_others = |character: char| character == '/' || character.is_control();
-        if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.parse::<u64>().is_ok() || name.contains(has_others) {
-            let rule = "use 1 to 255 bytes without slashes, and not only digits";
-            return refused(format!("invalid branch name {name:?}: {rule}"));
-        }
+        check_name(name)?;
         let snapshot = self.directory.load().await?;
         if snapshot.branches.values().any(|record| record.name == name) {
             return refused(format!("branch {name:?} already exists"));
@@ -242,12 +247,27 @@ impl Branches {
     pub async fn replace(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
         let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, ..found };
         self.directory.change_branch(new.branch, &|found| Ok(found.map(inherit))).await?;
-        self.directory.swap_names(old, new).await?;
+        self.directory.set_names(&[(old, &new.name), (new, &old.name)]).await?;
         self.log.acquire_epoch(old.branch).await?;
         // A deletion under the previous name may have overlapped with the swap.
         self.directory.keep_branch(new.branch).await?;
         self.directory.copy_name(old.branch, &new.name).await?;
         self.directory.copy_name(new.branch, &old.name).await
+    }
+
+    /// Gives a branch a name that no other one has, and fences the primary that serves it under the former name. Returns its new record.
+    pub async fn rename(&self, record: &BranchRecord, name: &str) -> Result<BranchRecord, DirectoryError> {
+        check_name(name)?;
+        let renamed = BranchRecord { name: name.to_owned(), ..record.clone() };
+        self.directory.set_names(&[(record, name)]).await?;
+        // The creator of a branch also writes first and counts then, so one of the two sees the other.
+        if self.directory.load().await?.branches.values().filter(|other| other.name == name).count() > 1 {
+            self.directory.set_names(&[(&renamed, &record.name)]).await?;
+            return refused(format!("branch {name:?} already exists"));
+        }
+        self.log.acquire_epoch(record.branch).await?;
+        self.directory.copy_name(record.branch, name).await?;
+        Ok(renamed)
     }
 
     /// The state at a point in a branch's history. Refused if the point lies in the future, is no longer kept, or is a doubtful time.

@@ -31,14 +31,14 @@ impl Directory {
         Ok(self.load().await?.main_branch())
     }
 
-    /// Exchanges the names of two branches. Refused if either has been renamed since its record was read.
-    pub(super) async fn swap_names(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
+    /// Gives branches new names, all at once. Refused if one has been renamed since its record was read.
+    pub(super) async fn set_names(&self, wanted: &[(&BranchRecord, &str)]) -> Result<(), DirectoryError> {
         let snapshot = self.load().await?;
         let swap = |found: Option<BTreeMap<BranchId, String>>| {
             let mut names = found.unwrap_or_default();
             names.retain(|branch, _| !snapshot.is_gone(*branch));
-            for (record, other) in [(old, new), (new, old)] {
-                if names.insert(record.branch, other.name.clone()).is_some_and(|name| name != record.name) {
+            for (record, new_name) in wanted {
+                if names.insert(record.branch, (*new_name).to_owned()).is_some_and(|name| name != record.name) {
                     return Err(DirectoryError::Refused(format!("branch {:?} was restored concurrently", record.name)));
                 }
             }

@@ -205,6 +205,40 @@ fn a_branch_has_no_slot_and_a_restore_loses_all() {
 }
 
 #[test]
+fn slots_and_jobs_go_on_when_a_restore_is_undone() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let address = program.address;
+    let remade = "SELECT pg_create_logical_replication_slot('remade', 'test_decoding')";
+    run(address, "CREATE EXTENSION pg_cron; SELECT cron.schedule('0 0 1 1 *', 'SELECT')");
+    run(address, &format!("{SETUP} {remade}; INSERT INTO t VALUES (1)"));
+    let identity = "SELECT system_identifier, timeline_id FROM pg_control_system(), pg_control_checkpoint()";
+    let identity_before = run(address, identity);
+    let lsn = run(address, "SELECT pg_current_wal_lsn()");
+    run(address, "INSERT INTO t VALUES (2)");
+
+    branch(&program, &["restore", "main", "--at", &lsn, "--save-as", "child", "--yes"]);
+    let has_stopped_job = || program.admin_get("/v1/clusters/dev/health").contains("job.stopped");
+    wait_for("the problem of the job", has_stopped_job);
+    // This consumer begins anew in the restored history, so it must not go on with its former slot.
+    run(address, &format!("SELECT pg_drop_replication_slot('remade'); {remade}"));
+    run(address, &format!("{IN_CHILD}INSERT INTO t VALUES (3)"));
+
+    branch(&program, &["restore", "main", "--from", "child", "--yes"]);
+    wait_for_rows(
+        address,
+        "SELECT slot_name, wal_status FROM pg_replication_slots ORDER BY 1",
+        "remade|lost\ns|reserved",
+    );
+    assert_eq!(run(address, identity), identity_before);
+    assert_eq!(run(address, PEEK), "9");
+    assert_eq!(run(address, "SELECT detached FROM cron.job_status"), "f");
+    wait_for("the end of the problem", || !has_stopped_job());
+    let of_copy = "SELECT count(*) FROM t; SELECT detached FROM cron.job_status";
+    assert_eq!(run(address, &format!("{IN_CHILD}{of_copy}")), "3\nt");
+}
+
+#[test]
 fn a_message_that_could_not_be_decoded_is_refused() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_within(directory.path(), "256MiB");

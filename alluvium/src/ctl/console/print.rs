@@ -42,7 +42,10 @@ pub fn flows(found: &Value) {
         let lag = flow["lagSeconds"].as_f64().map(|seconds| format!("{seconds:.1} s"));
         let lag = lag.or_else(|| flow.get("retainedBytes").map(size)).unwrap_or_default();
         let names = ["kind", "database", "name", "state"].map(|field| cell(&flow[field]));
-        names.into_iter().chain([lag, cell(&flow["detail"]), cell(&flow["error"])]).collect()
+        names
+            .into_iter()
+            .chain([lag, cell(&flow["detail"]), cell(flow.get("error").unwrap_or(&flow["stopped"]))])
+            .collect()
     };
     table(&["kind", "database", "name", "state", "lag", "detail", "error"], list(&found["flows"]).iter().map(row));
     list(&found["unreachable"]).iter().for_each(|node| eprintln!("compute {} does not answer", cell(node)));

@@ -156,6 +156,8 @@ impl Admin {
         Branch {
             earliest_restore_time: self.storage.earliest_time_us(found).await.map(time),
             connection_string: address.map(|address| connection_string(address, &found.name)),
+            // The log has just answered with the branch. Without this field, clients expect less of a restore than it does.
+            former_name: self.storage.former_name(found.number).await.ok().flatten().filter(|name| *name != found.name),
             ..shown
         }
     }

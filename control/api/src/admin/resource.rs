@@ -112,6 +112,10 @@ pub struct Branch {
     /// Output. The branch's own retention; absent if the page servers' default applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+    /// Output. The name that the branch had until a restore in place saved it. Restoring the branch of that name to the current state of
+    /// this one undoes the restore, and lets replication slots, subscriptions and jobs go on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<String>,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,

@@ -2,12 +2,15 @@
 //!
 //! A token that can only read sees them, so they hold no connection string, command or error message.
 
+use std::time::Duration;
+
 use alluvium_cluster::health::Problem;
 use alluvium_cluster::health::events::Severity;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::{Answer, Console, Question, Shared};
@@ -17,6 +20,8 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 const MAX_FLOWS: usize = 100;
 /// A subscription that is further behind is a problem.
 const MAX_LAG_SECONDS: f64 = 60.0;
+/// A slot that has had changes for this long, and no consumer that took any, has stopped.
+const SLOT_STOPS_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// A subscription, replication slot, scheduled job or import.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -46,6 +51,12 @@ pub struct Flow {
     /// A summary of the present error. Its message may quote rows, so only SQL shows that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Why it stands still, although it has no error and nobody has turned it off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// For a slot, since when this process has seen it with changes that no consumer takes.
+    #[serde(skip)]
+    pub unread_since: Option<Instant>,
 }
 
 /// The flows of data into and out of a branch. A branch whose primary is not running shows none.
@@ -73,6 +84,7 @@ impl Flow {
     fn problem(&self) -> Option<Problem> {
         let (class, what) = match (&self.error, self.lag_seconds) {
             (Some(error), _) => ("failed", format!("has failed: {error}")),
+            _ if let Some(reason) = &self.stopped => ("stopped", format!("has stopped: {reason}")),
             (_, Some(lag)) if lag > MAX_LAG_SECONDS => ("behind", format!("is {lag:.0} s behind")),
             _ if self.retained_bytes > self.safe_bytes => ("behind", "retains more than half of its limit".to_owned()),
             _ => return None,
@@ -82,12 +94,25 @@ impl Flow {
         Some(Problem::new(Severity::Warning, &format!("{kind}.{class}"), &self.subject().join("/"), message))
     }
 
+    /// Notes how long a slot has been left unread. `earlier` is the same flow at the last look.
+    fn note_reading(&mut self, earlier: Option<&Flow>, now: Instant) {
+        let has_advanced = earlier.is_some_and(|earlier| self.retained_bytes < earlier.retained_bytes);
+        if self.state != "inactive" || self.retained_bytes.unwrap_or(0) == 0 || has_advanced {
+            return;
+        }
+        let since = *self.unread_since.insert(earlier.and_then(|earlier| earlier.unread_since).unwrap_or(now));
+        if now.duration_since(since) >= SLOT_STOPS_AFTER {
+            self.stopped = Some("no consumer has taken its changes for an hour".to_owned());
+        }
+    }
+
     /// Sets its gauges or, unless it `exists`, ends their series.
     fn publish(&self, exists: bool) {
         let [branch, kind, database, name] = self.subject().map(str::to_owned);
         let labels = [("branch", branch), ("kind", kind), ("database", database), ("name", name)];
         for (gauge, value) in [
             ("alluvium_replication_failed", Some(f64::from(u8::from(self.error.is_some())))),
+            ("alluvium_replication_stopped", Some(f64::from(u8::from(self.stopped.is_some())))),
             ("alluvium_replication_lag_seconds", self.lag_seconds),
             ("alluvium_replication_retained_bytes", self.retained_bytes.map(|bytes| bytes as f64)),
             ("alluvium_replication_safe_bytes", self.safe_bytes.map(|bytes| bytes as f64)),
@@ -121,6 +146,10 @@ impl Console {
             return;
         };
         let (mut known, mut kept) = (self.flows.lock(), Vec::new());
+        for flow in flows.iter_mut().filter(|flow| flow.retained_bytes.is_some()) {
+            let earlier = known.iter().flatten().find(|old| old.subject() == flow.subject());
+            flow.note_reading(earlier, Instant::now());
+        }
         for old in known.take().unwrap_or_default() {
             // A compute that does not answer has not solved its problems.
             if !unreachable.is_empty() && !flows.iter().any(|new| new.branch == old.branch) {
@@ -167,6 +196,21 @@ mod tests {
         assert!(shown.len() == MAX_FLOWS && shown[0].error.is_some());
         let slot = |bytes| Flow { retained_bytes: Some(bytes), safe_bytes: Some(199), ..Flow::default() };
         assert_eq!(Flow::shown((0..=200).map(slot))[0], slot(200));
+    }
+
+    #[test]
+    fn a_slot_stops_when_nobody_has_taken_its_changes_for_long() {
+        let begin = Instant::now();
+        let mut earlier = None;
+        let mut is_stopped = |minutes: u64, state: &str, bytes: u64| {
+            let mut slot = Flow { state: state.to_owned(), retained_bytes: Some(bytes), ..Flow::default() };
+            slot.note_reading(earlier.as_ref(), begin + Duration::from_secs(60 * minutes));
+            earlier.insert(slot).stopped.is_some()
+        };
+        assert!(!is_stopped(0, "inactive", 0) && !is_stopped(100, "inactive", 5) && !is_stopped(159, "inactive", 9));
+        assert!(is_stopped(160, "inactive", 9));
+        // A consumer that polls by SQL is not seen as active.
+        assert!(!is_stopped(161, "inactive", 3) && !is_stopped(162, "inactive", 3) && !is_stopped(300, "active", 9));
     }
 
     #[test]

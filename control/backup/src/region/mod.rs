@@ -14,6 +14,7 @@
 //! 5. A switchover can be revoked until its stop of writes is final, and can only be completed from then on.
 
 mod follower;
+pub(crate) mod handover;
 mod log;
 mod metadata;
 mod promotion;

@@ -147,7 +147,8 @@ impl Promotion {
                  disaster-recovery` on the old store to keep them, or `alluvium ctl promote` to give them up"
             )));
         }
-        if restore.summary.backup != Some(newest) {
+        // A switchover records its handover after the plan, even if it had nothing more to back up.
+        if restore.summary.backup != Some(newest) || !least.streams.is_empty() && !restore.summary.continues_flows {
             restore = Restore::plan(Stores::single(backups.objects().clone()), Source::OwnBackup(newest)).await?;
         }
         restore.run(renewal, progress).await

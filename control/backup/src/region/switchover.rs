@@ -16,6 +16,7 @@ use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::handover;
 use super::promotion::Fencing;
 use crate::catalog::BackupStore;
 use crate::copy::{Progress, SMALL_REQUESTS, concurrently};
@@ -76,10 +77,10 @@ impl Switchover {
             let ends: BTreeMap<BranchId, Lsn> = live.into_iter().zip(ends).collect();
             wait_until_archived(&*self.log, &*self.metadata).await?;
             fencing.back_up(now_us, progress).await?;
-            let saved = self.backups.open(None, true).await?.1.image.point.state;
+            let point = self.backups.open(None, true).await?.1.image.point;
             let lengths = self.log.stream_lengths().await?;
             let is_saved = |(branch, end): (&BranchId, &Lsn)| {
-                saved.end(*branch).0 >= end.0.max(lengths.get(branch).copied().unwrap_or(0))
+                point.state.end(*branch).0 >= end.0.max(lengths.get(branch).copied().unwrap_or(0))
             };
             if !ends.iter().all(is_saved) {
                 continue;
@@ -89,7 +90,8 @@ impl Switchover {
                     "another command has aborted or completed this switchover".to_owned(),
                 ));
             }
-            return Ok(saved);
+            handover::record(self.backups.objects(), &point).await?;
+            return Ok(point.state);
         }
         Err(BackupError::Refused(
             "the newest backup still lacks commits: a compute of an earlier release keeps writing, or the clock was set back".to_owned(),

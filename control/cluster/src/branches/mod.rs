@@ -5,4 +5,5 @@ pub mod replication_slots;
 pub(crate) mod restore;
 pub(crate) mod restore_points;
 pub(crate) mod retention;
+pub(crate) mod undo;
 pub mod usage;

@@ -5,11 +5,12 @@
 //! ```
 //!
 //! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted,
-//! and may have cleared the expiry of the branch that was to be restored.
+//! and may have cleared the expiry of the branch that was to be restored. A restore that undoes another one makes no new branch for the name
+//! (`undo.rs`).
 
 use alluvium_pageserver::cluster::directory::DirectoryError;
 use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_storage::Epoch;
+use alluvium_storage::{Epoch, Lsn};
 use tokio::time::{sleep, timeout};
 
 use crate::health::events::Event;
@@ -29,24 +30,37 @@ impl Storage {
         let found = self.directory.load().await?;
         let old = live(&found, name)?;
         let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);
-        let new = self.make(&saved_as, source).await?;
-        let has_primary = match self.prepare(old, &new).await {
-            Ok(has_primary) => has_primary,
-            Err(error) => return Err(self.discard(&new, error).await),
+        let returning = self.returning(&found, old, source).await?;
+        let new = match returning {
+            Some(saved) => self.step_aside(saved, &saved_as).await?,
+            None => self.make(&saved_as, source).await?,
+        };
+        let give_up = async |error: Refusal| match returning {
+            // A branch that has returned is older than this restore, and must stay.
+            Some(_) => Refusal::new(error.kind, format!("{error}; to try again, restore from the branch {saved_as}")),
+            None => self.discard(&new, error).await,
+        };
+        let (has_primary, last_epoch) = match self.prepare(old, &new, returning.is_some()).await {
+            Ok(prepared) => prepared,
+            Err(error) => return Err(give_up(error).await),
         };
         match self.branches.replace(old, &new).await {
             // Another restore has won. After any other error the swap may still take effect.
-            Err(lost @ DirectoryError::Refused(_)) => return Err(self.discard(&new, lost.into()).await),
+            Err(lost @ DirectoryError::Refused(_)) => return Err(give_up(lost.into()).await),
             replaced => replaced?,
         }
+        self.store_former_name(new.branch, None).await?;
         let restored = self.branch(&new.branch.to_string()).await?;
-        if let Some((parent, lsn)) = &restored.parent {
-            let message =
-                format!("branch {} was restored to {lsn} of {parent}; its former state is {saved_as}", old.name);
+        let state = match (returning, &restored.parent) {
+            (Some(saved), _) => Some(format!("the state of {}", saved.name)),
+            (None, parent) => parent.as_ref().map(|(parent, lsn)| format!("{lsn} of {parent}")),
+        };
+        if let Some(state) = state {
+            let message = format!("branch {} was restored to {state}; its former state is {saved_as}", old.name);
             self.record(Event::warning("branch.restored", &old.name, message)).await;
         }
         let opened = async {
-            while has_primary && !self.log.status(new.branch).await.is_ok_and(|status| status.epoch > Epoch(0)) {
+            while has_primary && !self.log.status(new.branch).await.is_ok_and(|status| status.epoch > last_epoch) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -72,20 +86,35 @@ impl Storage {
         error
     }
 
-    /// Gets `new` ready to take the place of `old`. Returns whether a primary instance will open it at once.
-    async fn prepare(&self, old: &BranchRecord, new: &BranchRecord) -> Result<bool, Refusal> {
+    /// Gets `new` ready to take the place of `old`. Returns whether a primary instance will open it at once, and the epoch that
+    /// it has until then.
+    async fn prepare(
+        &self,
+        old: &BranchRecord,
+        new: &BranchRecord,
+        is_returning: bool,
+    ) -> Result<(bool, Epoch), Refusal> {
         // A read replica begins where page servers are, which must be in the new branch's own stream.
-        let (_, branch_lsn) = new.parent.expect("it was made of another");
+        let branch_lsn = new.parent.map_or(Lsn::ZERO, |(_, lsn)| lsn);
         if !self.wait_until_served(new.branch, branch_lsn).await {
             return Err(Refusal::new(RefusalKind::Unavailable, "page servers do not serve the earlier state yet"));
         }
         self.store_expiry(new.branch, self.expiries().await?.get(&old.branch).copied()).await?;
-        self.copy_replication_slots(old.branch, new.branch).await?;
+        let last_epoch = if is_returning {
+            self.resume_replication_slots(old.branch, new.branch).await?;
+            self.log.status(new.branch).await?.epoch
+        } else {
+            self.copy_replication_slots(old.branch, new.branch).await?;
+            Epoch(0)
+        };
+        // The record has no effect while the branch still has that name.
+        self.store_former_name(old.branch, Some(&old.name)).await?;
         let instances = self.instances_of(old).await?;
         // The former state must not expire. Clearing this before the swap means that a crash can lose an expiry, but never data.
         self.store_expiry(old.branch, None).await?;
-        Ok(instances
+        let has_primary = instances
             .iter()
-            .any(|(_, instance)| instance.instance_type == InstanceType::Primary && !instance.is_suspended))
+            .any(|(_, instance)| instance.instance_type == InstanceType::Primary && !instance.is_suspended);
+        Ok((has_primary, last_epoch))
     }
 }

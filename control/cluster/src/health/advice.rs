@@ -31,6 +31,16 @@ const OF_KINDS: &[(&str, &str)] = &[
     ("subscription.behind", "Check the primary's CPU usage, and whether the subscription waits for a lock."),
     ("slot.failed", "Drop the slot, and let its consumer begin again with a new copy."),
     ("slot.behind", "Start the slot's consumer, or drop the slot if it is no longer needed."),
+    (
+        "subscription.stopped",
+        "Undo the restore, attach it with ALTER SUBSCRIPTION … ENABLE, or drop it. The source keeps its log meanwhile.",
+    ),
+    ("slot.stopped", "Start the slot's consumer, or drop the slot if it is no longer needed."),
+    ("job.stopped", "Run SELECT cron.adopt_jobs() if no other copy of the database runs the job, or make it inactive."),
+    (
+        "key.missing",
+        "Add that key to the host's key text. If it is an old key, then run `alluvium ctl encryption rotate` with every store.",
+    ),
     ("job.failed", "Read the error in cron.job_run_details."),
     ("import.failed", "Read the error with `alluvium ctl import status`, and run the failed command again."),
     ("address.unreachable", "Check the load balancer, and its route to the primary's ports."),

@@ -1,0 +1,61 @@
+//! [`Origin`]: the identity by which replication slots, subscriptions and jobs know their database.
+//!
+//! A restore gives the database a new identity and a new timeline, because it may have lost commits and the former cluster may still
+//! run. Slots are then lost, and subscriptions and jobs are detached. A switchover to another region loses no commit and ends the former
+//! cluster for good, so its restore records the identity that the new timeline continues. The record names that timeline, so any later
+//! restore outdates it.
+
+use alluvium_logstore::archive::Lineage;
+use alluvium_logstore::client::MetadataClient;
+use alluvium_pageserver::cluster::directory::Directory;
+use serde::{Deserialize, Serialize};
+
+use crate::Refusal;
+use crate::metadata::{change, decode};
+
+const KEY: &str = "branches/origin";
+
+/// The store and the timeline that a database had after its last restore that was not a switchover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The identity of the store.
+    pub store: String,
+    /// The [`Lineage::timeline`].
+    pub timeline: u32,
+    /// A number that tells apart two restores with that timeline.
+    pub restore: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// The timeline and the restore that the record is valid in.
+    valid_in: (u32, u64),
+    origin: Origin,
+}
+
+/// The timeline of a log, and a number that tells apart two restores with that timeline.
+pub fn restore_of(lineage: &Lineage) -> (u32, u64) {
+    (lineage.timeline, lineage.restored_us)
+}
+
+impl Origin {
+    /// The origin that the log of `lineage` has taken over by a switchover. `None` if it is its own origin.
+    pub async fn inherited(metadata: &dyn MetadataClient, lineage: &Lineage) -> Result<Option<Origin>, Refusal> {
+        let record = metadata.get(KEY).await?.map(|found| decode::<Record>(KEY, &found)).transpose()?;
+        Ok(record.filter(|record| record.valid_in == restore_of(lineage)).map(|record| record.origin))
+    }
+
+    /// Lets the timeline `next` continue the origin of `last`. The metadata is the last state of `last`, which `next` will begin with.
+    pub async fn pass_on(
+        metadata: &dyn MetadataClient,
+        directory: &Directory,
+        last: &Lineage,
+        next: &Lineage,
+    ) -> Result<(), Refusal> {
+        let (timeline, restore) = restore_of(last);
+        // A database whose store has no identity has never had a compute, and so has no flows.
+        let own = directory.load().await?.store.map(|store| Origin { store, timeline, restore });
+        let Some(origin) = Origin::inherited(metadata, last).await?.or(own) else { return Ok(()) };
+        change(metadata, KEY, |_| Some(Record { valid_in: restore_of(next), origin: origin.clone() })).await
+    }
+}
