@@ -54,10 +54,18 @@ groups:
       - alert: DamageFound
         expr: alluvium_pageserver_damaged_objects_total{outcome="found"} > 0
         annotations: {summary: "A page server has found a damaged object"}
+      - alert: KeyMissing
+        expr: alluvium_cluster_missing_keys > 0
+        for: 2m
+        annotations: {summary: "A process lacks an encryption key, and could not start again"}
       - alert: ReplicationFailed
         expr: alluvium_replication_failed == 1
         for: 2m
         annotations: {summary: "The {{ $labels.kind }} {{ $labels.name }} of database {{ $labels.database }} has failed"}
+      - alert: ReplicationStopped
+        expr: alluvium_replication_stopped == 1
+        for: 5m
+        annotations: {summary: "The {{ $labels.kind }} {{ $labels.name }} of database {{ $labels.database }} has stopped"}
       - alert: SubscriptionBehind
         expr: alluvium_replication_lag_seconds > 60
         for: 5m

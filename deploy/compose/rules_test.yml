@@ -51,6 +51,8 @@ tests:
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 1e9x20}
       - {series: 'alluvium_pageserver_damaged_objects_total{instance="pages1",outcome="found"}', values: _ _ 1x18}
       - {series: 'alluvium_replication_failed{name="shop"}', values: 1x20}
+      - {series: alluvium_cluster_missing_keys, values: 1x20}
+      - {series: 'alluvium_replication_stopped{name="shop"}', values: 1x20}
       - {series: 'alluvium_replication_lag_seconds{name="shop"}', values: 90x20}
       - {series: 'alluvium_replication_retained_bytes{name="shop"}', values: 60x20}
       - {series: 'alluvium_replication_safe_bytes{name="shop"}', values: 40x20}
@@ -71,6 +73,8 @@ tests:
           - {labels: '{alertname="ObjectStoreBehind"}', value: 1}
           - {labels: '{alertname="ReplicaBehind"}', value: 1}
           - {labels: '{alertname="DamageFound"}', value: 1}
+          - {labels: '{alertname="KeyMissing"}', value: 1}
           - {labels: '{alertname="ReplicationFailed"}', value: 1}
+          - {labels: '{alertname="ReplicationStopped"}', value: 1}
           - {labels: '{alertname="SubscriptionBehind"}', value: 1}
           - {labels: '{alertname="SlotBehind"}', value: 1}

@@ -90,12 +90,13 @@ async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone
     let all = format!("{store} --backup-to {backups} {log}");
     run(&format!("ctl backup create {all} {key}"));
 
-    // A node that lacks the new key stops the rotation before it reaches the stores.
+    // A process that lacks the new key stops the rotation before it changes anything.
     let (ring, new) = (contents(&path.join("objects/keys")), key_option(path, "new", &[2, 1]));
-    assert_refused(&format!("ctl encryption rotate {all} {new} --wait 0s"), "not all log nodes have followed");
+    assert_refused(&format!("ctl encryption rotate {all} {new}"), "pages/a lacks the encryption key");
     assert!(contents(&path.join("objects/keys")) == ring);
     for master in [2, 3] {
         key_file(path, "key", &[master, master - 1]);
+        assert_refused(&format!("ctl encryption rotate --backup-to {backups} {log} {key}"), "the cluster also uses");
         run(&format!("ctl encryption rotate {all} {key}"));
         key_file(path, "key", &[master]);
         cluster.query("INSERT INTO t SELECT n, 'more' FROM generate_series(1, 1000) n");

@@ -1,11 +1,13 @@
 //! `alluvium ctl encryption`: shows and rotates the key rings of stores and logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::check_address;
+use alluvium_cluster::health::processes;
+use alluvium_cluster::key_hosts::{self, HostKeys};
 use alluvium_cluster::log_keys::{self, LogKeys, Rotation};
 use alluvium_storage::object::KeyRing;
 use clap::{Args, Subcommand};
@@ -22,6 +24,8 @@ use crate::options::size;
 use crate::options::store::S3Arguments;
 use crate::process::shell;
 
+/// The time that `status` gives the running processes to answer. A key command may take half of it.
+const HOSTS_ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// Between two looks at the log nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -61,7 +65,7 @@ enum EncryptionCommand {
     ///
     /// To replace the master key, first give every process the new one, followed by the old one. Existing data is not rewritten.
     Rotate {
-        /// How long to wait for the log nodes.
+        /// How long to wait for the running processes, and again for the log nodes.
         #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
         wait: Duration,
     },
@@ -106,7 +110,46 @@ fn problem(record: Option<&LogKeys>, rotation: Option<&Rotation>) -> Option<Stri
     record.problem.clone().or_else(|| rotation.is_some_and(is_behind).then(|| "it has not rotated its ring".to_owned()))
 }
 
-/// Shows or rotates. Fails if a log node is not encrypted, or has not followed.
+/// Has every running process read its key text. Returns their keys when all have answered, or after `wait`, each with the reason why the
+/// process could not start with them. `next_master` is a key that they must have as well.
+async fn ask_hosts(cluster: &Cluster, next_master: Option<&String>, wait: Duration) -> Result<Vec<Value>, String> {
+    let log = cluster.log()?;
+    let question = key_hosts::ask(&*log).await.map_err(message)?;
+    let begun = Instant::now();
+    // A process that has been seen once must answer: the reports are gone for a moment when the log elects a leader.
+    let mut running = Vec::new();
+    let hosts = loop {
+        running.extend(processes::reported(&*log).await.map_err(message)?);
+        running.sort();
+        running.dedup();
+        let hosts = key_hosts::load(&*log, &running).await.map_err(message)?;
+        let has_all_reports = begun.elapsed() >= processes::REPORT_EVERY;
+        if has_all_reports && (begun.elapsed() >= wait || hosts.values().all(|keys| keys.question >= question)) {
+            break hosts;
+        }
+        sleep(LOOK_EVERY).await;
+    };
+    let log_masters = key_hosts::log_masters(&*log).await.map_err(message)?;
+    let problem = |keys: &HostKeys| match next_master {
+        _ if keys.question < question => Some("has not answered".to_owned()),
+        Some(master) if keys.failure.is_none() && !keys.masters.contains(master) => {
+            Some(format!("lacks the encryption key {master}"))
+        }
+        // A rotation is the remedy for a ring under a key that some host lacks.
+        Some(_) if keys.failure.is_none() => None,
+        _ => keys.fault(&log_masters),
+    };
+    let row = |(host, keys): (&String, &HostKeys)| json!({ "process": host, "masterKeys": keys.masters.join(" "), "rings": keys.rings, "problem": problem(keys) });
+    Ok(hosts.iter().map(row).collect())
+}
+
+/// The places of the rings that running processes use, and that are not wrapped by `master`.
+fn left_out(hosts: &[Value], master: &str) -> BTreeSet<String> {
+    let rings = hosts.iter().filter_map(|host| host["rings"].as_object()).flatten();
+    rings.filter(|(_, wrapped_by)| *wrapped_by != master).map(|(place, _)| place.clone()).collect()
+}
+
+/// Shows or rotates. Fails if a running process lacks a key, or if a log node is not encrypted or has not followed.
 pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Result<(), String> {
     let masters = arguments.stores.s3.encryption.masters()?;
     let master = masters.ok_or("--encryption-key-file or --encryption-key-command is required")?.first().0.to_string();
@@ -122,9 +165,21 @@ pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Resul
         None => {}
     }
     if let EncryptionCommand::Rotate { wait } = arguments.command {
-        // The log nodes first: they show whether the new key has been distributed.
         if let Some(cluster) = &cluster {
-            let (wanted, begun) = (rotation.insert(Rotation { id: shell::clock_since_1970(), master }), Instant::now());
+            let hosts = ask_hosts(cluster, Some(&master), wait).await?;
+            let unready = hosts
+                .iter()
+                .filter_map(|host| Some(format!("{} {}", host["process"].as_str()?, host["problem"].as_str()?)));
+            let unready: Vec<String> = unready.collect();
+            if !unready.is_empty() {
+                return Err(format!(
+                    "not all processes have the new key, and nothing was changed: {}",
+                    unready.join("; ")
+                ));
+            }
+            // The log nodes come before the stores, because one may be down.
+            let wanted = rotation.insert(Rotation { id: shell::clock_since_1970(), master: master.clone() });
+            let begun = Instant::now();
             log_keys::request(&*cluster.log()?, wanted).await.map_err(message)?;
             while begun.elapsed() < wait && nodes.values().any(|node| problem(node.as_ref(), Some(wanted)).is_some()) {
                 sleep(LOOK_EVERY).await;
@@ -149,11 +204,27 @@ pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Resul
     };
     let rows: Vec<Value> = rings.iter().map(of_ring).chain(nodes.iter().map(of_node)).collect();
     let is_sound = rows.iter().all(|row| row["problem"].is_null());
-    output.show(&json!({ "keyRings": rows }), |shown| {
-        fields(&shown["keyRings"], &["place", "masterKey", "dataKey", "problem"])
+    let hosts = match &cluster {
+        Some(cluster) if is_sound => ask_hosts(cluster, None, HOSTS_ANSWER_WITHIN).await?,
+        _ => Vec::new(),
+    };
+    output.show(&json!({ "keyRings": rows, "hosts": hosts }), |shown| {
+        fields(&shown["keyRings"], &["place", "masterKey", "dataKey", "problem"]);
+        if !hosts.is_empty() {
+            println!();
+            fields(&shown["hosts"], &["process", "masterKeys", "problem"]);
+        }
     });
+    if hosts.iter().any(|host| !host["problem"].is_null()) {
+        return Err("a process could not start again with the keys that it has now".to_owned());
+    }
+    let left_out = left_out(&hosts, &master);
     match (is_sound, arguments.command) {
         (true, EncryptionCommand::Status) => Ok(()),
+        (true, EncryptionCommand::Rotate { .. }) if !left_out.is_empty() => Err(format!(
+            "the rotation is not complete, because the cluster also uses {}. Keep all keys, and run the command again with every store.",
+            Vec::from_iter(left_out).join(" and ")
+        )),
         (true, EncryptionCommand::Rotate { .. }) => {
             output.note(
                 "These key rings need only the first master key now. Any that is not listed still needs its old one.",

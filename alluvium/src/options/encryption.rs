@@ -13,6 +13,7 @@ use alluvium_storage::encryption::{MasterKeys, local};
 use alluvium_storage::object::{KeyRing, ObjectError, ObjectStore, RING_OBJECTS};
 use clap::Args;
 
+use super::key_host::OpenRings;
 use crate::process::shell;
 
 const FILE_VARIABLE: &str = "ALLUVIUM_ENCRYPTION_KEY_FILE";
@@ -38,12 +39,15 @@ pub struct EncryptionArguments {
     encryption_key_file: Option<String>,
 
     /// Shell command that prints the text of --encryption-key-file, such as a call to a key management service. It runs at
-    /// startup and at a rotation.
+    /// startup, at a rotation and once an hour.
     #[arg(long, env = COMMAND_VARIABLE, value_name = "COMMAND", hide_env_values = true, global = true)]
     encryption_key_command: Option<String>,
 
     #[arg(skip)]
     loaded: Arc<OnceLock<Result<Option<MasterKeys>, String>>>,
+
+    #[arg(skip)]
+    pub(super) open_rings: OpenRings,
 }
 
 fn random(bytes: &mut [u8]) {
@@ -90,18 +94,30 @@ impl EncryptionArguments {
 
     /// The master keys, which the first call reads. From then on a process that has any encrypts its local files.
     pub fn masters(&self) -> Result<Option<MasterKeys>, String> {
-        let given = |option: &Option<String>| option.clone().filter(|text| !text.is_empty());
         let load = || {
-            let masters = match (given(&self.encryption_key_file), given(&self.encryption_key_command)) {
-                (None, None) => return Ok(None),
-                (Some(path), None) => MasterKeys::load(move || read_file(&path), random),
-                (None, Some(command)) => MasterKeys::load(move || run_command(&command, COMMAND_TIMEOUT), random),
-                _ => Err("--encryption-key-file and --encryption-key-command exclude each other".to_owned()),
-            };
-            local::enable(random);
-            masters.map(Some).map_err(|reason| format!("cannot load the encryption key: {reason}"))
+            let masters = self.read_masters().map_err(|reason| format!("cannot load the encryption key: {reason}"))?;
+            if masters.is_some() {
+                local::enable(random);
+            }
+            Ok(masters)
         };
         self.loaded.get_or_init(load).clone()
+    }
+
+    /// Reads the keys that this process would get if it started now. It blocks.
+    pub(super) fn read_masters(&self) -> Result<Option<MasterKeys>, String> {
+        let given = |option: &Option<String>| option.clone().filter(|text| !text.is_empty());
+        match (given(&self.encryption_key_file), given(&self.encryption_key_command)) {
+            (None, None) => Ok(None),
+            (Some(path), None) => MasterKeys::load(move || read_file(&path), random).map(Some),
+            (None, Some(command)) => MasterKeys::load(move || run_command(&command, COMMAND_TIMEOUT), random).map(Some),
+            _ => Err("--encryption-key-file and --encryption-key-command exclude each other".to_owned()),
+        }
+    }
+
+    /// Whether the keys come from a command.
+    pub(super) fn has_command(&self) -> bool {
+        self.encryption_key_command.as_ref().is_some_and(|command| !command.is_empty())
     }
 
     /// Gives a child process the same options.
@@ -114,6 +130,7 @@ impl EncryptionArguments {
     pub fn protect(&self, url: &str, store: ObjectStore) -> Result<ObjectStore, String> {
         let store = store.with_master_keys(url, self.masters()?);
         store.key_ring().into_iter().for_each(follow);
+        store.key_ring().into_iter().for_each(|ring| self.open_rings.add(url, ring));
         Ok(store)
     }
 
@@ -144,6 +161,7 @@ impl EncryptionArguments {
             Arc::new(KeyRing::new(&ObjectStore::open(&url, shell::retry_policy()).map_err(failed)?, &url, masters));
         ring.prepare().await.map_err(failed)?;
         follow(&ring);
+        self.open_rings.add(&directory.display().to_string(), &ring);
         Ok(Some(ring))
     }
 

@@ -9,6 +9,7 @@ pub mod certificates;
 pub mod encryption;
 pub mod exports;
 pub mod headings;
+pub mod key_host;
 pub mod log;
 pub mod reload;
 pub mod remote;

@@ -38,6 +38,7 @@ pub async fn serve(
     let access = admin::tier_access(&cluster.secret, admin_address);
     let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
     let log = cluster.log()?;
+    let encryption = store.s3.encryption.clone();
     let store = store.open().await?;
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
     let jobs = (memory / JOB_MEMORY_BYTES).clamp(1, processors);
@@ -47,6 +48,7 @@ pub async fn serve(
         return Err(format!("--id must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
     crate::options::tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
+    encryption.publish(log.clone(), log.clone(), "compactor", &name)?;
     let directory = Directory::new(log.clone());
     wait_for_servers(&directory, &store).await?;
     let servers = Discovery::new(directory, move |address| cluster.jobs(address));

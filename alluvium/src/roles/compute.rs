@@ -193,6 +193,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let temporary = directory.emptied("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
     crate::options::tokens::report(log.clone(), processes::COMPUTE, name.clone(), remote.secret.clone());
+    arguments.s3.encryption.publish(log.clone(), log.clone(), processes::COMPUTE, &name)?;
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let silence_limit = arguments.log_silence.max(LEAST_SILENCE);
     let compute = ComputeConfig {

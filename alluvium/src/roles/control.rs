@@ -83,6 +83,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     remote.renew_certificates()?;
     let log = remote.log()?;
     crate::options::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
+    arguments.stores.s3.encryption.publish(log.clone(), log.clone(), "control", &shell::own_name(address))?;
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access.clone());
     let stores = arguments.stores.open_without_waiting()?;

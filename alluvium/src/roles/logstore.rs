@@ -157,6 +157,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let all = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
     let leader = RemoteLog::open(all).map(Arc::new).map_err(|error| format!("--peers: {error}"))?;
     crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
+    encryption.publish(leader.clone(), leader.clone(), "log", &node_id.to_string())?;
     let access = admin::tier_access(&token, admin_address);
     let admin_port = admin::Port::of_tier(admin_listener, &token);
     let keys = ring.zip(encryption.masters()?).map(|(ring, masters)| NodeKeys { ring, masters });

@@ -181,6 +181,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         return Err(format!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
     crate::options::tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
+    arguments.store.s3.encryption.publish(log.clone(), log.clone(), processes::PAGES, &identity.id)?;
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
         .publishing_refusals_to(Directory::new(cluster.log()?));

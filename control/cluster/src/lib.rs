@@ -33,6 +33,7 @@
 pub mod branches;
 pub mod health;
 pub mod instances;
+pub mod key_hosts;
 pub mod log_keys;
 pub mod log_service;
 pub mod log_zones;

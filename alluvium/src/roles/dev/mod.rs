@@ -284,6 +284,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         ..api
     };
     crate::options::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
+    stores.s3.encryption.publish(log.client(), log.metadata(), "dev", "dev")?;
     let expiring = tokio::spawn(api.storage.clone().keep_expiring());
     let tiers = ClusterTiers {
         tiers: Arc::new(tiers),

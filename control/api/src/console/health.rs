@@ -107,6 +107,8 @@ pub(super) fn publish_metrics(health: &health::Health) {
     }
     let without_primary = health.problems.iter().filter(|problem| problem.kind == "primary.missing");
     metrics::gauge!("alluvium_cluster_missing_primaries").set(without_primary.count() as f64);
+    let without_key = health.problems.iter().filter(|problem| problem.kind == "key.missing");
+    metrics::gauge!("alluvium_cluster_missing_keys").set(without_key.count() as f64);
 }
 
 /// Returns all processes and problems. A process that has run once is monitored until it is forgotten.

@@ -19,7 +19,7 @@ use crate::health::probes::ShardProbes;
 use crate::health::{Health, Problem, Roster, Tier};
 use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
 use crate::metadata::{change, decode, encode};
-use crate::{Computes, NodeState, Storage};
+use crate::{Computes, NodeState, Storage, key_hosts};
 
 /// A restored cluster has other processes, so the state is not archived.
 const STATE: &str = "volatile/monitor";
@@ -125,6 +125,10 @@ impl Monitor {
         match loaded {
             Ok(((instances, mut unassigned), (branches, servers), reports, (state, _), damage)) => {
                 health.problems.extend(damage);
+                // The log has just answered. If it fails now, the next inspection reports that.
+                health
+                    .problems
+                    .extend(in_time(key_hosts::problems(&*self.metadata, &reports)).await.unwrap_or_default());
                 health.problems.extend(of_shards.into_iter().flatten().flatten());
                 // Only branches with an instance are asked, so that idle ones cause no requests.
                 let is_served =

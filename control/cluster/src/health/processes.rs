@@ -44,6 +44,17 @@ pub struct Process {
     pub tokens: Vec<String>,
 }
 
+/// The part of a name that fits in a report.
+pub(crate) fn reported_name(name: &str) -> &str {
+    &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
+}
+
+/// The processes that have reported of late.
+pub async fn reported(log: &dyn LogClient) -> Result<Vec<Process>, Refusal> {
+    let reports = log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
+    Ok(reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect())
+}
+
 /// Reports what `describe` returns, without end.
 pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
     let mut last: Option<String> = None;
@@ -65,9 +76,7 @@ impl Storage {
     /// The processes that have reported of late, by tier and name. Computes and owners of shards that have not reported yet are listed
     /// without a version.
     pub async fn processes(&self) -> Result<Vec<Process>, Refusal> {
-        let reports = self.log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
-        let mut found: BTreeSet<Process> =
-            reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect();
+        let mut found: BTreeSet<Process> = reported(&*self.log).await?.into_iter().collect();
         if !self.is_one_process {
             let nodes = presence::present(&*self.log, &StatusCaller::Other).await?.into_iter();
             let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));

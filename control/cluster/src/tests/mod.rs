@@ -4,5 +4,6 @@
 
 mod agents;
 mod expiry;
+mod key_hosts;
 mod memory;
 mod plans;
