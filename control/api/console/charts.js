@@ -4,7 +4,8 @@ import { call, ofBranch } from "./api.js";
 import { bytes, dateTime, decimal, duration } from "./format.js";
 import { card, fill, h, select } from "./widgets.js";
 
-const RANGES = [[300, "Last 5 minutes"], [900, "Last 15 minutes"], [3600, "Last hour"], [10800, "Last 3 hours"], [21600, "Last 6 hours"]];
+const RANGES = [[300, "Last 5 minutes"], [900, "Last 15 minutes"], [3600, "Last hour"], [10800, "Last 3 hours"], [21600, "Last 6 hours"],
+  [86400, "Last day"], [604800, "Last 7 days"], [2592000, "Last 30 days"]];
 const UNITS = {
   COUNT: decimal,
   PER_SECOND: value => `${decimal(value)}/s`,

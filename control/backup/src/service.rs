@@ -98,6 +98,11 @@ pub struct Service {
 }
 
 impl Service {
+    /// The cluster's object store, if this process has it.
+    pub fn objects(&self) -> Option<&alluvium_storage::object::ObjectStore> {
+        self.stores.as_ref().map(|stores| &stores.objects)
+    }
+
     /// Without `stores` it only tells the state of the archive, and `backups` is not used.
     pub fn new(
         (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>),

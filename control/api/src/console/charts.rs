@@ -10,7 +10,9 @@ use utoipa::ToSchema;
 use super::drawing::{self, Chart, Frame, Series, Unit};
 use super::insights::{CACHE_TIERS, hit_rate, page_reads, shares, summarize, ticks};
 use super::parameters::Parameters;
-use super::{Answer, Dimension, INTERVAL_SECONDS, Interval, Load, Share, Shared, StatementCost, invalid, time_text};
+use super::{
+    Answer, Dimension, History, INTERVAL_SECONDS, Interval, Load, Share, Shared, StatementCost, invalid, time_text,
+};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
 /// Points of a series, at most.
@@ -218,7 +220,7 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Pa
         ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, roles, applications, addresses, cpu, memory; by default all of these. statementTime and statementCalls show one statement"),
         ("database" = Option<String>, Query, description = "The database of that statement"),
         ("statement" = Option<String>, Query, description = "That statement, as the insights give it"),
-        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
+        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 2592000; by default 3600"),
         ("node" = Option<String>, Query, description = "One compute; by default all computes of the branch"),
         ("width" = Option<u32>, Query, description = "The width of the SVG drawings in pixels; without it, none are returned"),
         ("utcOffsetMinutes" = Option<i32>, Query, description = "The time zone of the drawings' axes")),
@@ -240,23 +242,20 @@ pub(super) async fn list_charts(
     if names.len() > NAMES.len() {
         return Err(invalid(format!("there are only {} charts", NAMES.len())));
     }
-    // Steps end at multiples of their length, so that a value does not change when the chart moves on.
-    let step = seconds.div_ceil(POINTS).next_multiple_of(INTERVAL_SECONDS);
-    let now = console.monitor.now_us() / 1_000_000;
-    let last = (now - now % INTERVAL_SECONDS).next_multiple_of(step);
-    let first = last.saturating_sub(seconds / step * step);
-    console.copy_history().await;
-    let mut charts = {
-        let history = console.history.lock();
+    let now = console.now_seconds();
+    let read = |history: &History, interval_seconds: u64| {
+        // Steps end at multiples of their length, so that a value does not change when the chart moves on.
+        let step = seconds.div_ceil(POINTS).next_multiple_of(interval_seconds);
+        let last = (now - now % INTERVAL_SECONDS).next_multiple_of(step);
+        let first = last.saturating_sub(seconds / step * step);
         let intervals = history.of_branch(&branch, parameters.text("node"), first.saturating_sub(step));
         let until = |time: u64| intervals.partition_point(|interval| interval.time <= time);
         let ends = (first..=last).step_by(step as usize);
         let steps = Steps(ends.map(|end| &intervals[until(end.saturating_sub(step))..until(end)]).collect());
-        names
-            .iter()
-            .map(|name| chart(name, &steps, &intervals, &parameters))
-            .collect::<Result<Vec<Chart>, ErrorBody>>()?
+        let charts = names.iter().map(|name| chart(name, &steps, &intervals, &parameters));
+        Ok::<_, ErrorBody>((first, step, charts.collect::<Result<Vec<Chart>, _>>()?))
     };
+    let (first, step, mut charts) = console.read_history(&branch, seconds, read).await??;
     if width > 0 {
         let frame = Frame { width, first: first.cast_signed() + utc_offset_seconds, step: step.cast_signed() };
         for chart in &mut charts {

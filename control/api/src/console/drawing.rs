@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::admin::ErrorBody;
 
+const DAY_SECONDS: i64 = 24 * 60 * 60;
 const HEIGHT: u32 = 180;
 /// Pixels to the left and to the right of the plotting area.
 pub(super) const MARGINS: [u32; 2] = [62, 18];
@@ -119,9 +120,12 @@ fn draw(chart: &Chart, frame: &Frame, text: &mut String) -> Result<(), DrawingAr
     let top = edges.iter().flatten().flatten().map(|(_, upper)| *upper).fold(least_top, f64::max);
     let (divisor, suffix) = scale(chart.unit, top);
     let most_labels = i64::from(frame.width / 80).max(2);
-    let spacing =
-        [60, 120, 300, 600, 900, 1800, 3600, 7200].into_iter().find(|spacing| (last - first) / spacing < most_labels);
-    let spacing = spacing.unwrap_or(10_800);
+    let spacings = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720].map(|minutes| minutes * 60);
+    let mut spacings = spacings.into_iter().chain([1, 2, 4, 7].map(|days| days * DAY_SECONDS));
+    let spacing = spacings.find(|spacing| (last - first) / spacing < most_labels).unwrap_or(14 * DAY_SECONDS);
+    // The times have the offset of the reader's zone added.
+    let format = if spacing < DAY_SECONDS { "%H:%M" } else { "%b %-d" };
+    let label = |time: &i64| jiff::Timestamp::from_second(*time).unwrap_or_default().strftime(format).to_string();
     let marks: Vec<i64> = ((first + spacing - 1) / spacing..=last / spacing).map(|mark| mark * spacing).collect();
 
     let area = SVGBackend::with_string(text, (frame.width, HEIGHT)).into_drawing_area();
@@ -139,7 +143,7 @@ fn draw(chart: &Chart, frame: &Frame, text: &mut String) -> Result<(), DrawingAr
         .bold_line_style(GREY.mix(0.18))
         .axis_style(GREY.mix(0.35))
         .label_style(("system-ui, sans-serif", 14).into_font().color(&GREY))
-        .x_label_formatter(&|time| format!("{:02}:{:02}", time.rem_euclid(86_400) / 3600, time.rem_euclid(3600) / 60))
+        .x_label_formatter(&label)
         .y_label_formatter(&|value| format!("{}{suffix}", (value * 100.0).round() / 100.0))
         .draw()?;
     // From the top down, so that an empty series does not paint its line over that of the series below it.

@@ -56,7 +56,7 @@ use crate::admin::{Access, Admin, ErrorBody, Scope, in_json};
 
 /// Interval of the monitor's rounds.
 const MONITOR_EVERY: Duration = Duration::from_secs(2);
-/// How long query insights and charts reach back.
+/// How long the intervals of computes are kept. Beyond it, query insights and charts use summaries.
 const HISTORY_SECONDS: u64 = 6 * 3600;
 /// Memory for that history. Beyond it the oldest part is dropped early.
 const HISTORY_BYTES: usize = 64 << 20;
@@ -97,6 +97,7 @@ pub struct Console {
     /// Since when the write address has taken no connection.
     unreachable_since: Mutex<Option<Instant>>,
     history: Mutex<History>,
+    stored: history::StoredHistory,
     /// For each admin address, the time of the last interval that was copied from there.
     copied_until: tokio::sync::Mutex<HashMap<String, u64>>,
     sql_requests: Semaphore,
@@ -128,6 +129,7 @@ impl Console {
             flows: Mutex::default(),
             unreachable_since: Mutex::default(),
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
+            stored: history::StoredHistory::new(admin.backups.objects().cloned()),
             copied_until: tokio::sync::Mutex::default(),
             sql_requests: Semaphore::new(MAX_SQL_REQUESTS),
             advisor: advisor::Permits::default(),
@@ -200,6 +202,7 @@ impl Console {
         tokio::select! {
             () = monitoring => {}
             () = copying => {}
+            () = self.keep_history() => {}
             () = expiring => {}
             () = self.backups.scrub_periodically() => {}
         }

@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 
 use serde::de::DeserializeOwned;
 
-use super::{HISTORY_SECONDS, invalid};
+use super::history::STORED_SECONDS;
+use super::invalid;
 use crate::admin::{ErrorBody, decoded};
 
 pub(super) struct Parameters(Vec<(String, String)>);
@@ -36,7 +37,7 @@ impl Parameters {
 
     /// The parameter `seconds`: how far an answer reaches back.
     pub(super) fn seconds(&self) -> Result<u64, ErrorBody> {
-        self.number("seconds", 60..=HISTORY_SECONDS.cast_signed(), 3600).map(i64::unsigned_abs)
+        self.number("seconds", 60..=STORED_SECONDS.cast_signed(), 3600).map(i64::unsigned_abs)
     }
 }
 

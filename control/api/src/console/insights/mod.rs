@@ -102,9 +102,10 @@ pub(super) fn page_reads(intervals: &[&Interval]) -> [u64; 4] {
     std::array::from_fn(|tier| intervals.iter().map(|interval| interval.page_reads[tier]).sum())
 }
 
-/// The number of distinct times of intervals that are in order.
+/// The number of distinct times of intervals that are in order. A summary counts for the times that it adds up.
 pub(super) fn ticks(intervals: &[&Interval]) -> u64 {
-    intervals.chunk_by(|one, other| one.time == other.time).count() as u64
+    let of_time = |same_time: &[&Interval]| same_time.iter().map(|interval| interval.summed).fold(1, u64::max);
+    intervals.chunk_by(|one, other| one.time == other.time).map(of_time).sum()
 }
 
 /// The largest shares in descending order, and then the sum of the rest.
@@ -189,7 +190,7 @@ pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
 /// Returns the load of a branch by statement, wait event, role and client, its hit rates by cache tier, and its working set.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/insights",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
+        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 2592000; by default 3600"),
         ("node" = Option<String>, Query, description = "One compute; by default all computes of the branch")),
     responses((status = 200, body = Insights), Failures))]
 pub(super) async fn get_insights(
@@ -200,10 +201,14 @@ pub(super) async fn get_insights(
 ) -> Answer {
     let branch = console.branch(&headers, Scope::Read, &path).await?;
     let parameters = Parameters::parse(query.as_deref(), &["seconds", "node"])?;
-    let since = (console.monitor.now_us() / 1_000_000).saturating_sub(parameters.seconds()?);
-    console.copy_history().await;
-    let history = console.history.lock();
-    Ok(json(&summarize(&history.of_branch(&branch, parameters.text("node"), since))))
+    let seconds = parameters.seconds()?;
+    let since = console.now_seconds().saturating_sub(seconds);
+    let insights = console
+        .read_history(&branch, seconds, |history, _| {
+            summarize(&history.of_branch(&branch, parameters.text("node"), since))
+        })
+        .await?;
+    Ok(json(&insights))
 }
 
 #[cfg(test)]

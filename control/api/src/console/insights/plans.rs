@@ -1,6 +1,8 @@
-//! The plans of a statement, and the changes of plans, over HTTP. They are in the memory of the computes, and end with them.
+//! The plans of a statement, and the changes of plans, over HTTP. They are in the memory of the computes. Those of the
+//! heaviest statements, and those that have changed, are also in the stored history.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
@@ -8,9 +10,9 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::admin::{Failures, Scope, json};
+use crate::admin::{ErrorBody, Failures, Scope, json};
 use crate::console::parameters::Parameters;
-use crate::console::{Answer, Question, Shared, invalid, statement_text};
+use crate::console::{Answer, Console, Question, Shared, invalid, statement_text};
 
 /// Plans in an answer, the newest ones.
 pub const MAX_PLANS: usize = 200;
@@ -49,11 +51,44 @@ pub struct Plan {
     pub total_ms: f64,
 }
 
-/// Plans of the running computes of a branch.
+impl Plan {
+    /// The fields that tell it from every other period of a branch.
+    pub(in crate::console) fn period(&self) -> [String; 6] {
+        [&self.node, &self.database, &self.role, &self.query_id, &self.plan_id, &self.first_use_time].map(String::clone)
+    }
+
+    /// [`Plan::last_use_time`] in seconds since 1970 UTC.
+    pub(in crate::console) fn last_use(&self) -> i64 {
+        self.last_use_time.parse::<jiff::Timestamp>().unwrap_or_default().as_second()
+    }
+}
+
+impl Console {
+    /// The plans of one statement on the running computes of a branch, given by its database and text, or else their changes of plans.
+    pub(in crate::console) async fn running_plans(
+        &self,
+        branch: &str,
+        statement: Option<(String, String)>,
+    ) -> Result<Plans, ErrorBody> {
+        let question = Question::Plans { branch: branch.to_owned(), statement };
+        let processes = self.processes().await?;
+        let asked: Vec<_> = processes.iter().map(|process| self.ask::<Vec<Plan>>(process, &question)).collect();
+        let mut found = Plans::default();
+        for (process, answer) in processes.iter().zip(join_all(asked).await) {
+            match answer {
+                Ok(plans) => found.plans.extend(plans),
+                Err(_) => found.unreachable.push(process.name.clone()),
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Plans of a branch: those of its running computes, and stored ones of the last 30 days.
 #[derive(Default, Serialize, ToSchema)]
-struct Plans {
+pub(in crate::console) struct Plans {
     /// The newest 200, the newest first.
-    plans: Vec<Plan>,
+    pub(in crate::console) plans: Vec<Plan>,
     /// Compute processes that did not answer.
     unreachable: Vec<String>,
 }
@@ -77,15 +112,15 @@ pub(in crate::console) async fn list_plans(
         (None, None) => None,
         _ => return Err(invalid("give both database and statement, or neither")),
     };
-    let (question, processes) = (Question::Plans { branch, statement }, console.processes().await?);
-    let asked: Vec<_> = processes.iter().map(|process| console.ask::<Vec<Plan>>(process, &question)).collect();
-    let mut found = Plans::default();
-    for (process, answer) in processes.iter().zip(join_all(asked).await) {
-        match answer {
-            Ok(plans) => found.plans.extend(plans),
-            Err(_) => found.unreachable.push(process.name.clone()),
-        }
-    }
+    let stored = console.stored.plans(&branch, |plan| match &statement {
+        Some((database, text)) => plan.database == *database && statement_text(&plan.statement) == *text,
+        None => plan.previous_plan_id.is_some(),
+    });
+    let has_texts = statement.is_some();
+    let mut found = console.running_plans(&branch, statement).await?;
+    let running: BTreeSet<_> = found.plans.iter().map(Plan::period).collect();
+    let ended = stored.into_iter().filter(|plan| !running.contains(&plan.period()));
+    found.plans.extend(ended.map(|plan| Plan { plan: plan.plan.filter(|_| has_texts), ..plan }));
     found.plans.sort_by_cached_key(|plan| Reverse(plan.first_use_time.parse::<jiff::Timestamp>().ok()));
     found.plans.truncate(MAX_PLANS);
     Ok(json(&found))

@@ -1,9 +1,16 @@
-//! [`History`]: the recent activity of computes, in intervals of five seconds. It is kept in memory only.
+//! [`History`]: the recent activity of computes, in intervals of five seconds. It is kept in memory. Its summaries are kept for
+//! longer, and in the object store (`stored.rs`).
+
+mod keeping;
+mod stored;
+mod summary;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+pub(super) use self::stored::{STORED_SECONDS, StoredHistory};
 
 /// Length of an interval. Intervals end at multiples of it, so those of different computes can be added.
 pub const INTERVAL_SECONDS: u64 = 5;
@@ -18,6 +25,8 @@ const TEXT_OVERHEAD_BYTES: usize = 64;
 pub struct Interval {
     /// Its end, in seconds since 1970 UTC.
     pub time: u64,
+    /// In a summary, the number of intervals that it adds up; otherwise 0. The sessions are added up too, like the counters.
+    pub summed: u64,
     /// Name of the branch.
     pub branch: Arc<str>,
     /// Name of the compute.
@@ -141,13 +150,17 @@ impl History {
         History { intervals: BTreeMap::new(), texts: HashMap::new(), bytes: 0, max_seconds, max_bytes }
     }
 
-    /// Adds intervals of any time, and drops the oldest ones beyond the bounds. An interval that it has already is ignored.
+    /// Adds intervals of any time, and drops the oldest ones beyond the bounds. An interval that it has already is ignored, unless it
+    /// is a summary that has grown.
     pub fn extend(&mut self, intervals: Vec<Interval>) {
         for mut interval in intervals {
             let same_time = self.intervals.entry(interval.time).or_default();
-            if same_time.iter().any(|known| (&known.branch, &known.node) == (&interval.branch, &interval.node)) {
+            let known =
+                same_time.iter().position(|known| (&known.branch, &known.node) == (&interval.branch, &interval.node));
+            if known.is_some_and(|at| same_time[at].summed >= interval.summed) {
                 continue;
             }
+            let replaced = known.map(|at| same_time.swap_remove(at));
             self.bytes += interval.bytes();
             for text in interval.texts() {
                 match self.texts.get_key_value(&*text) {
@@ -157,6 +170,7 @@ impl History {
                 *self.texts.entry(text.clone()).or_default() += 1;
             }
             same_time.push(interval);
+            replaced.into_iter().for_each(|replaced| self.release(replaced));
         }
         let oldest = self.intervals.last_key_value().map_or(0, |(newest, _)| newest.saturating_sub(self.max_seconds));
         while let Some(first) = self.intervals.first_entry() {
