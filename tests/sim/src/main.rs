@@ -237,6 +237,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "restarts",
         "restores",
         "bits_flipped",
+        "wrong_clocks",
+        "expiries_checked",
     ];
     let names: &[&str] = match arguments {
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],

@@ -28,7 +28,8 @@ use alluvium_storage::layout::ShardLayout;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::now_us;
+use super::HOUR_US;
+use super::clocks::{Machine, RemoteMetadata};
 use crate::scenarios::restore::Dice;
 use crate::scenarios::restore::cluster::{SEGMENT_BYTES, node_config};
 use crate::scenarios::restore::store::{Bucket, Budget, Gate};
@@ -53,7 +54,18 @@ pub struct Cluster {
     node: (oneshot::Sender<()>, JoinHandle<()>),
 }
 
-fn page_config(window_us: u64) -> PageServerConfig {
+/// The option `--retention-time` of each page server. A new database gets its window from one of the two, and the other may lack the
+/// option. Later starts have any options.
+fn retention_options(window_us: u64, dice: &Dice, is_first: bool) -> [Option<u64>; 2] {
+    let any = || [None, Some(window_us), Some(HOUR_US), Some(10 * window_us)][dice.between(0, 3) as usize];
+    match is_first {
+        true if dice.percent(50) => [None, Some(window_us)],
+        true => [Some(window_us), None],
+        false => [any(), any()],
+    }
+}
+
+fn page_config(machine: Machine, retention_us: Option<u64>) -> PageServerConfig {
     let defaults = PageServerConfig::new(MAIN_BRANCH, 64 << 20);
     PageServerConfig {
         buffer_bytes: 16 << 10,
@@ -63,10 +75,10 @@ fn page_config(window_us: u64) -> PageServerConfig {
         // Every read goes to the store.
         page_cache_bytes: 0,
         block_cache_bytes: 0,
-        clock: WallClock::new(now_us),
+        clock: WallClock::new(move || machine.now_us()),
         compaction: CompactionSettings {
             layer_target_bytes: 32 << 10,
-            retention: Retention { bytes: 0, time_us: window_us },
+            retention: retention_us.map_or(Retention::default(), |time_us| Retention { bytes: 0, time_us }),
             ..defaults.compaction
         },
         ..defaults
@@ -87,10 +99,11 @@ impl Cluster {
             retention_bytes: Some(0),
             max_lag: Duration::from_secs(3),
             excluded: VOLATILE_PREFIXES,
-            clock: now_us,
+            clock: || Machine::Log.now_us(),
             ..ArchiveConfig::new(store(), dice.next())
         });
-        let (log, metadata) = (driver.client(), driver.metadata());
+        let log = driver.client();
+        let metadata: Arc<dyn MetadataClient> = Arc::new(RemoteMetadata(driver.metadata()));
         let (stop_node, mut stopped) = oneshot::channel();
         let node = tokio::spawn(async move {
             let (_archiver, mut ticks) = (archiver, tokio::time::interval(TICK));
@@ -108,9 +121,10 @@ impl Cluster {
         let (directory, mut agents, stop_agents) =
             (Directory::new(metadata.clone()), JoinSet::new(), watch::Sender::new(false));
         let mut hosts = Vec::new();
-        for number in 0..2 {
+        let options = retention_options(site.window_us, dice, is_first);
+        for (number, machine) in [Machine::FirstPageServer, Machine::SecondPageServer].into_iter().enumerate() {
             let descendants = Arc::new(RegisteredDescendants::new(directory.clone(), store()));
-            let config = PageServerConfig { descendants: Some(descendants), ..page_config(site.window_us) };
+            let config = PageServerConfig { descendants: Some(descendants), ..page_config(machine, options[number]) };
             let host = Arc::new(PageHost::new(config, store(), log.clone()));
             let identity =
                 Identity { id: format!("server-{number}"), address: number.to_string(), incarnation: dice.uuid() };
@@ -124,7 +138,7 @@ impl Cluster {
             reached[address.parse::<usize>().expect("addresses are numbers")].clone()
         };
         let pages = Arc::new(RoutedPages::new(directory, connect));
-        let storage = Storage::new(log.clone(), metadata.clone(), pages.clone(), now_us);
+        let storage = Storage::new(log.clone(), metadata.clone(), pages.clone(), || Machine::Control.now_us());
         Cluster { log, metadata, pages, storage, hosts, agents, stop_agents, node: (stop_node, node) }
     }
 

@@ -4,11 +4,17 @@
 //! commits under a wrong clock, dropped tables, short-lived branches, restores in place, and flipped bits. Three seeds of four restart
 //! the cluster every day; the fourth never does, so that its memory can grow.
 //!
+//! Each process has a clock of its own. On most days one of them is wrong by up to 90 days, from the start of the process or by a jump.
+//! Page servers are restarted with other retention options than the database was created with.
+//!
 //! Checked every day: sampled times in the window give the model's commit and rows, and are refused only near a wrong clock. With a
-//! flipped bit in a layer, an answer is right or an error. At the end: nothing that `footprint` measures has grown.
+//! flipped bit in a layer, an answer is right or an error. No branch or restore point goes before its expiry.
+//! At the end: nothing that `footprint` measures has grown.
 
+mod clocks;
 mod cluster;
 mod database;
+mod expiring;
 mod footprint;
 mod model;
 
@@ -23,7 +29,9 @@ use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
+use self::clocks::Machine;
 use self::cluster::{Cluster, Site};
+use self::expiring::Expiring;
 use self::footprint::Footprints;
 use self::model::{Commit, Model};
 use crate::scenarios::restore::{Dice, sleep};
@@ -66,6 +74,10 @@ pub struct Ageing {
     pub restarts: u64,
     pub restores: u64,
     pub bits_flipped: u64,
+    /// Days on which the clock of a page server, of the log or of `control` was wrong.
+    pub wrong_clocks: u64,
+    /// Checks that a branch and a restore point have not gone before their expiry.
+    pub expiries_checked: u64,
 }
 
 struct Run {
@@ -74,6 +86,7 @@ struct Run {
     cluster: Cluster,
     /// By name, each with the day on which it is deleted.
     branches: BTreeMap<String, (Model, u64)>,
+    expiring: Option<Expiring>,
     report: Ageing,
 }
 
@@ -92,10 +105,12 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
     let main = Model { branch: MAIN_BRANCH, begin: Lsn::ZERO, commits: Default::default(), wrong: Vec::new() };
     let (cluster, branches) = (Cluster::start(&site, &dice, true), [(MAIN_NAME.to_owned(), (main, u64::MAX))].into());
     let (mut run, mut footprints) =
-        (Run { dice, site, cluster, branches, report: Ageing::default() }, Footprints::default());
+        (Run { dice, site, cluster, branches, expiring: None, report: Ageing::default() }, Footprints::default());
     for day in 0..days {
         run.wait_until_served().await;
         if day == 0 {
+            // Both page servers have started before the first commit.
+            sleep(NIGHT_MS).await;
             run.commit(MAIN_NAME, &[0; RUSH_COMMITS]).await;
         }
         // Weekends, and pauses that are longer than the window.
@@ -103,13 +118,18 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
             run.work(day % 9 == 4).await;
         }
         skip((BEGINNING_US + (day + 1) * DAY_US).saturating_sub(now_us()));
+        run.expire_and_check().await;
+        // `control` refuses times that lie in the future of its clock, and the checks below name times.
+        Machine::Control.correct();
         run.change_branches(day).await;
+        run.make_expiring().await;
         sleep(NIGHT_MS).await;
         run.check_times(false).await;
         if day % 5 == 3 {
             run.check_with_flipped_bit().await;
         }
         footprints.measure(&run.site, &run.cluster).await;
+        run.report.wrong_clocks += u64::from(clocks::disturb(&run.dice));
         if !seed.is_multiple_of(4) {
             run.cluster.stop(run.dice.percent(50)).await;
             run.cluster = Cluster::start(&run.site, &run.dice, false);
@@ -122,12 +142,16 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
 
 impl Run {
     async fn wait_until_served(&self) {
-        let begun = Instant::now();
         for (model, _) in self.branches.values() {
-            while let Err(error) = self.cluster.pages.status(model.branch).await {
-                assert!(begun.elapsed().as_millis() < PATIENCE_MS.into(), "branch {}: {error}", model.branch);
-                sleep(200).await;
-            }
+            self.wait_for_branch(model.branch).await;
+        }
+    }
+
+    async fn wait_for_branch(&self, branch: BranchId) {
+        let begun = Instant::now();
+        while let Err(error) = self.cluster.pages.status(branch).await {
+            assert!(begun.elapsed().as_millis() < PATIENCE_MS.into(), "branch {branch}: {error}");
+            sleep(200).await;
         }
     }
 
