@@ -17,6 +17,9 @@ pub struct WallTime(u64);
 pub struct TrustingClocks(u64);
 
 impl WallTime {
+    /// A time that no clock reaches.
+    pub const NEVER: WallTime = WallTime(u64::MAX);
+
     /// The time so many microseconds after 1970 UTC.
     pub const fn from_unix_us(unix_us: u64) -> WallTime {
         WallTime(unix_us)
@@ -60,6 +63,17 @@ impl TwoClocks {
     /// Joins the reading of this process with that of another one, which is usually the log's leader.
     pub fn new(own: WallTime, other: WallTime) -> TwoClocks {
         TwoClocks { earlier: WallTime(own.0.min(other.0)), later: WallTime(own.0.max(other.0)) }
+    }
+
+    /// Adds the reading of a further clock. It can only delay a deletion.
+    #[must_use]
+    pub fn including(self, reading: WallTime) -> TwoClocks {
+        TwoClocks { earlier: WallTime(self.earlier.0.min(reading.0)), later: WallTime(self.later.0.max(reading.0)) }
+    }
+
+    /// The latest time that both clocks have reached. The age of something that is to be deleted is measured up to it.
+    pub fn reached(self) -> WallTime {
+        self.earlier
     }
 
     /// Whether both clocks have reached a time.
