@@ -37,6 +37,10 @@ groups:
         expr: sum by (instance) (rate(alluvium_store_requests_total{outcome="error"}[1m])) > 0
         for: 5m
         annotations: {summary: "Requests of {{ $labels.instance }} to the object store keep failing"}
+      - alert: ClockDiffers
+        expr: abs(alluvium_clock_offset_seconds) > 5
+        for: 1m
+        annotations: {summary: "The clock of {{ $labels.instance }} differs from that of the log's leader"}
       - alert: WritersSlowed
         expr: max(alluvium_backpressure_delay_ns_per_byte) > 0
         for: 5m

@@ -21,6 +21,7 @@ tests:
       - {series: 'alluvium_log_archive_max_lag_seconds{instance="log1"}', values: 10x10}
       - {series: alluvium_backup_failures_total, values: 0x10}
       - {series: 'alluvium_store_requests_total{instance="log1", operation="put", outcome="error"}', values: 4x10}
+      - {series: 'alluvium_clock_offset_seconds{instance="compute1"}', values: 2x10}
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 0 5 5 0x7}
       - {series: 'alluvium_pageserver_ingested_lsn{branch="1", shard="0"}', values: 3e9x10}
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 2.9e9x10}
@@ -46,6 +47,7 @@ tests:
       - {series: 'alluvium_log_archive_max_lag_seconds{instance="log2"}', values: 10x20}
       - {series: alluvium_backup_failures_total, values: 0 1x19}
       - {series: 'alluvium_store_requests_total{instance="log2", operation="put", outcome="error"}', values: 0+5x20}
+      - {series: 'alluvium_clock_offset_seconds{instance="compute1"}', values: -600x20}
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 5x20}
       - {series: 'alluvium_pageserver_ingested_lsn{branch="1", shard="0"}', values: 3e9x20}
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 1e9x20}
@@ -69,6 +71,7 @@ tests:
           - {labels: '{alertname="ArchiveLate"}', value: 1}
           - {labels: '{alertname="BackupFailing"}', value: 1}
           - {labels: '{alertname="ObjectStoreErrors"}', value: 1}
+          - {labels: '{alertname="ClockDiffers"}', value: 1}
           - {labels: '{alertname="WritersSlowed"}', value: 1}
           - {labels: '{alertname="ObjectStoreBehind"}', value: 1}
           - {labels: '{alertname="ReplicaBehind"}', value: 1}

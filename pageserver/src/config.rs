@@ -4,11 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Generation, ShardId};
 
 use crate::admission::AdmissionSettings;
 use crate::cluster::descendants::Descendants;
+use crate::cluster::policy::RetentionOptions;
 use crate::compaction::CompactionSettings;
 use crate::compactors::JobQueue;
 use crate::damage::LayerCopies;
@@ -58,8 +61,10 @@ pub struct PageServerConfig {
     pub read_concurrency: usize,
     /// How many requests are taken on, all shards of a process together.
     pub admission: AdmissionSettings,
-    /// When and how layers are rewritten, and how much history is kept.
+    /// When and how layers are rewritten.
     pub compaction: CompactionSettings,
+    /// The retention that this server proposes for a database that has none. Shards never use it: they follow the stored policy.
+    pub retention_options: RetentionOptions,
     /// A shard with more bytes of pages has its branch split.
     pub split_bytes: u64,
     /// Wait between the end of a check of the whole shard and the next one.
@@ -70,7 +75,7 @@ pub struct PageServerConfig {
     pub copies: Vec<Arc<dyn LayerCopies>>,
     /// Whether damaged layers are repaired. A verification must leave them as they are.
     pub repairs_damage: bool,
-    /// Wall clock, in microseconds since 1970 UTC: how old history is. The default is [`WallClock::steady`].
+    /// The wall clock, which gives the age of history. The default is [`WallClock::steady`].
     pub clock: WallClock,
     /// Wait between background retries after a failure.
     pub retry_pause: Duration,
@@ -108,6 +113,7 @@ impl PageServerConfig {
             read_concurrency: 16,
             admission: AdmissionSettings::default(),
             compaction: CompactionSettings::default(),
+            retention_options: RetentionOptions::default(),
             split_bytes: 256 << 30,
             scrub_pause: Duration::from_secs(24 * 60 * 60),
             scrub_bytes_per_second: 8 << 20,
@@ -122,7 +128,7 @@ impl PageServerConfig {
     }
 }
 
-/// Tells the wall clock, in microseconds since 1970 UTC.
+/// The wall clock of this process. Its readings have no order: a decision to delete takes them from [`WallClock::with_log`].
 #[derive(Clone)]
 pub struct WallClock {
     pub(crate) now: Arc<dyn Fn() -> u64 + Send + Sync>,
@@ -130,20 +136,33 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// A clock that reads `now_us`.
+    /// A clock that reads `now_us`, in microseconds since 1970 UTC.
     pub fn new(now_us: impl Fn() -> u64 + Send + Sync + 'static) -> WallClock {
         let now = Arc::new(now_us);
         WallClock { raw: now.clone(), now }
     }
 
-    pub fn now_us(&self) -> u64 {
-        (self.now)()
+    /// The present time.
+    pub fn now(&self) -> WallTime {
+        WallTime::from_unix_us((self.now)())
     }
 
     /// The time including a jump that [`WallClock::steady`] holds back. The start of a grace period is stamped with it: otherwise
     /// accepting the jump would end that period at once.
-    pub(crate) fn raw_us(&self) -> u64 {
-        (self.raw)()
+    pub fn raw(&self) -> WallTime {
+        WallTime::from_unix_us((self.raw)())
+    }
+
+    /// The readings of this clock without a second machine. They differ only while [`WallClock::steady`] holds back a jump.
+    /// What has not expired by them has not expired with the log's clock either, so they can save a request.
+    pub fn alone(&self) -> TwoClocks {
+        TwoClocks::new(self.now(), self.raw())
+    }
+
+    /// The readings of this clock and of the log's. A log that runs in this process has no clock of its own.
+    pub async fn with_log(&self, metadata: &dyn MetadataClient) -> Result<TwoClocks, LogError> {
+        let log_time = metadata.remote_time_us().await?.map(WallTime::from_unix_us);
+        Ok(log_time.into_iter().fold(self.alone(), TwoClocks::including))
     }
 }
 

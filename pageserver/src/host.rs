@@ -79,6 +79,11 @@ impl PageHost {
         *self.first_generation.read()
     }
 
+    /// The retention that this server proposes for a database that has none.
+    pub(crate) fn retention_options(&self) -> crate::cluster::policy::RetentionOptions {
+        self.config.retention_options
+    }
+
     /// Where layers are.
     pub fn store(&self) -> &ObjectStore {
         &self.store

@@ -173,7 +173,7 @@ impl PageServer {
     /// The shard's record in the directory as it is to be. The first call takes over `stored`, that of the owner before.
     pub fn check_record(&self, stored: &str) -> ShardCheck {
         self.shard.note_manifest_repair();
-        self.shard.findings.record(stored, self.config().clock.now_us(), self.config().scrub_pause)
+        self.shard.findings.record(stored, self.config().clock.now().to_unix_us(), self.config().scrub_pause)
     }
 
     /// Tries to repair all known damage now, and returns what is left.

@@ -22,9 +22,9 @@ impl Ctl {
 
     /// The words of `line` are separated by spaces, but for `last`.
     fn output(&self, line: &str, last: Option<&str>) -> Output {
-        let (command, rest) = line.split_once(' ').expect("a subcommand");
+        let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let mut ctl = Command::new(binary());
-        ctl.args(["ctl", command]).args(&self.0).args(rest.split(' ')).args(last).output().expect("it starts")
+        ctl.args(["ctl", command]).args(&self.0).args(rest.split_whitespace()).args(last).output().expect("it starts")
     }
 
     fn run(&self, line: &str) -> String {
@@ -125,6 +125,9 @@ async fn dev_has_branches_at_its_one_address() {
     assert_eq!(retention(), serde_json::json!({ "bytes": 2_u64 << 30, "time": "3600s" }));
     ctl.run("branch retention rescue");
     assert!(retention().is_null());
+    ctl.refuses("retention --time 0s", "the history of branch main from");
+    assert!(ctl.run("retention").contains("history is kept for 7d"));
+    ctl.run("retention --time 30d --keep-deleted 2d");
     let lsn = query(program.address, "SELECT pg_current_wal_lsn()");
     ctl.run(&format!("branch lease export {lsn} --for 2h"));
     assert!(ctl.run("branch leases").lines().any(|line| line.starts_with("export") && line.contains(&lsn)));
@@ -145,6 +148,7 @@ async fn dev_has_branches_at_its_one_address() {
     wait_for("room", || try_at(&odd, "SELECT count(*) FROM orders").as_deref() == Ok("10"));
 
     // An expired branch ends its sessions and frees its name. One with a descendant stays.
+    held.1.batch_execute("DELETE FROM orders WHERE id > 7").await.expect("it is written");
     ctl.run("branch expire-in rescue 1s");
     ctl.run("branch expire-in short 1s");
     wait_for("the expiry", || held.1.is_closed());
@@ -153,7 +157,21 @@ async fn dev_has_branches_at_its_one_address() {
 
     program.kill();
     let program = Program::start(directory.path());
-    let rescue = Ctl::of_dev(&program).run("branch connection-string rescue");
+    let ctl = Ctl::of_dev(&program);
+    assert!(ctl.run("retention").contains("history is kept for 30d"));
+    assert!(ctl.run("branch deleted").contains("short"));
+    ctl.refuses("branch undelete short", "already exists");
+    ctl.run("branch undelete short --as expired");
+    assert_eq!(at(&ctl.run("branch connection-string expired"), "SELECT count(*) FROM orders"), "7");
+    ctl.run("branch protect expired");
+    ctl.refuses("branch delete expired --purge", "is protected");
+    let events = ctl.run("events");
+    let names = |kind: &str, actor: &str| events.lines().any(|line| line.contains(kind) && line.contains(actor));
+    assert!(
+        names("branch.expired", "dev (expiry)") && names("branch.undeleted", "127.0.0.1 without a token"),
+        "{events}"
+    );
+    let rescue = ctl.run("branch connection-string rescue");
     assert_eq!(at(&rescue, "SELECT count(*) FROM orders"), "10");
     assert_eq!(at(&rescue, "SELECT * FROM alluvium_check()"), "");
     program.stop();
@@ -244,8 +262,9 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     query(program.address, "DROP TABLE t");
     let restored = ctl.output("branch restore main --save-as dropped --yes --time", Some(&time));
     assert!(String::from_utf8_lossy(&restored.stderr).contains("(committed at 2"), "{restored:?}");
-    ctl.run("branch delete damaged --yes");
+    ctl.run("branch delete damaged --purge --yes");
     ctl.run("branch delete dropped --yes");
+    ctl.run("branch purge dropped --yes");
     wait_for("the deletion", || !ctl.run("branch list").contains("damaged"));
     assert_eq!(query(program.address, "SELECT min(id) FROM t"), "-2");
     assert_eq!(program.check(), "");

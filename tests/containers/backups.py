@@ -69,7 +69,7 @@ def backup(cluster, options):
     cluster.start()
     cluster.is_reusable = False
     ballast.fill(cluster, options.size)
-    cluster.ctl("branch", "retention", "main", "--bytes", "16MiB", "--time", "1s")
+    cluster.ctl("branch", "retention", "main", "--bytes", "16MiB", "--time", "1s", "--yes")
     copy = ["disaster-recovery", "--yes", "--from", BACKUPS[1], "--store", "s3://copy/database"]
     with ballast.churn(cluster, options.size, rate=8) as load:
         seen = set()

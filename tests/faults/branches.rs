@@ -114,7 +114,7 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
         branches.insert(name, own);
         if branches.len() > MAX_BRANCHES {
             let (oldest, _) = branches.pop_first().expect("there are some");
-            cluster.ctl(&["branch", "delete", &oldest, "--yes"]);
+            cluster.ctl(&["branch", "delete", &oldest, "--purge", "--yes"]);
         }
         if random.below(3) == 0 {
             cluster.kill_compute();

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alluvium_cluster::{Computes, Storage};
-use alluvium_control::admin::{Access, Admin, CurrentAccess, Scope};
+use alluvium_control::admin::{Access, Admin, CurrentAccess, Scope, Token};
 use alluvium_control::metrics::Metrics;
 use alluvium_control::status::StatusSource;
 use alluvium_logstore::client::{LogClient, MetadataClient};
@@ -28,7 +28,6 @@ use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::config::WallClock;
 use alluvium_transport::secret::Secret;
 use axum::Router;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 pub use self::listener::Port;
@@ -45,7 +44,7 @@ pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
     Access::Current(CurrentAccess(Arc::new(move || {
         let readers = |token: Arc<str>| [token.to_string(), derived_token(&token)];
         let tokens = secret.tokens().into_iter().flat_map(readers);
-        Access::Tokens(tokens.map(|token| (Sha256::digest(token).into(), Scope::Read)).collect())
+        Access::Tokens(tokens.map(|token| Token::unnamed(&token, Scope::Read)).collect())
     })))
 }
 

@@ -3,7 +3,7 @@
 //! Admin ports need not be encrypted. A request therefore carries no token, but an HMAC of its body under the cluster token: an
 //! eavesdropper cannot make up another question, and a repeated order to interrupt names a session that is gone or the same.
 
-use alluvium_control::admin::{Access, ErrorBody, Scope};
+use alluvium_control::admin::{Access, ErrorBody, Scope, Token};
 use alluvium_control::console::Question;
 use alluvium_transport::secret::Secret;
 use axum::Router;
@@ -12,7 +12,6 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use crate::admin::observed;
 use crate::process::http;
@@ -27,7 +26,7 @@ fn signature(token: &str, body: &[u8]) -> String {
 /// The route. In a cluster without a token, `access` (that of the port) decides.
 pub fn router(secret: Secret, access: Access) -> Router {
     let handler = move |headers: HeaderMap, body: Bytes| async move {
-        let signer = |token: &str| (Sha256::digest(signature(token, &body)).into(), Scope::Read);
+        let signer = |token: &str| Token::unnamed(&signature(token, &body), Scope::Read);
         let access = match secret.is_empty() {
             true => access,
             false => Access::Tokens(secret.tokens().iter().map(|token| signer(token)).collect()),

@@ -16,7 +16,6 @@ mod memory;
 mod output;
 mod region;
 mod repair;
-mod restore_point;
 mod secrets;
 mod setup;
 mod shard;
@@ -30,6 +29,7 @@ use std::fmt::Write as _;
 use clap::{ArgMatches, Args, Command, Subcommand};
 
 use self::api::ApiArguments;
+use self::branch::{restore_point, retention};
 use self::output::Output;
 use crate::process::shell;
 
@@ -58,7 +58,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "replication",
         ],
     ),
-    ("Branches and backups", &["branch", "restore-point", "backup", "standby", "disaster-recovery"]),
+    ("Branches and backups", &["branch", "restore-point", "retention", "backup", "standby", "disaster-recovery"]),
     ("Compute", &["instance", "node", "cache"]),
     ("Storage", &["storage", "store", "shard", "compactors", "repair", "log"]),
     ("Security", &["rotate-tokens"]),
@@ -91,6 +91,10 @@ enum CtlCommand {
     /// Manages restore points, which are named states of a branch.
     #[command(subcommand)]
     RestorePoint(restore_point::RestorePointCommand),
+    /// Shows or changes how long history and deleted branches are kept.
+    ///
+    /// Before a change that removes something, the command lists it and asks for confirmation.
+    Retention(retention::RetentionArguments),
     /// Creates, lists, verifies and deletes backups.
     ///
     /// With --backup-to, the command works on the object stores directly and needs no running cluster.
@@ -190,6 +194,8 @@ pub fn arrange(ctl: Command) -> Command {
 /// Runs one command. `matches` are those of `ctl`. Ends silently when the reader of its output does: `alluvium ctl … | head -1`.
 pub fn run(arguments: CtlArguments, matches: &ArgMatches) -> Result<(), String> {
     end_with_the_reader();
+    let user = std::env::var("USER").map(|user| format!(" of user {user}")).unwrap_or_default();
+    alluvium_cluster::health::actor::name_process(format!("ctl{user}"));
     // Verifying a backup runs a whole database, which needs threads.
     if matches!(arguments.command, CtlCommand::Backup(_)) {
         return shell::run(64, dispatch(arguments, matches));
@@ -208,6 +214,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Console(command) => console::run(command, &api().await?).await,
         CtlCommand::Branch(command) => branch::run(command, &api().await?).await,
         CtlCommand::RestorePoint(command) => restore_point::run(command, &api().await?).await,
+        CtlCommand::Retention(arguments) => retention::run(arguments, &api().await?).await,
         CtlCommand::Backup(arguments) => backup::run(*arguments, &target()?, output).await,
         CtlCommand::Instance(command) => instance::run(command, &api().await?).await,
         CtlCommand::Node(command) => memory::node(command, &api().await?).await,

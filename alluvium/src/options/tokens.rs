@@ -4,8 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::health::actor;
+use alluvium_cluster::health::clocks::{ClockWatch, MAX_OFFSET_SECONDS};
 use alluvium_cluster::health::processes::{self, Process};
 use alluvium_logstore::client::LogClient;
+use alluvium_logstore::grpc::RemoteLog;
+use alluvium_pageserver::config::WallClock;
 use alluvium_transport::secret::Secret;
 use alluvium_transport::versions::SERVICE_VERSIONS;
 use metrics::gauge;
@@ -83,16 +87,37 @@ pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<
     });
 }
 
-/// Lists this process in `alluvium ctl processes`, for as long as it runs.
-pub fn report(log: Arc<dyn LogClient>, tier: &'static str, name: String, secret: Secret) {
-    let describe = move || Process {
+/// Lists this process in `alluvium ctl processes` and compares its clock with the log's, for as long as it runs. Events that it causes
+/// have this name.
+pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Secret) {
+    actor::name_process(format!("{tier} {name}"));
+    let watch = ClockWatch::new(WallClock::default());
+    tokio::spawn(async move {
+        let describe = || {
+            let offset_s = watch.offset_seconds();
+            gauge!("alluvium_clock_offset_seconds").set(offset_s as f64);
+            let clock_offset_s = if offset_s.abs() > MAX_OFFSET_SECONDS { offset_s } else { 0 };
+            Process { clock_offset_s, ..described(tier, &name, &secret) }
+        };
+        tokio::join!(watch.run(&*log), processes::report(&*log, describe));
+    });
+}
+
+/// [`report`] for `alluvium dev`, whose log has no other clock.
+pub fn report_dev(log: Arc<dyn LogClient>) {
+    actor::name_process("dev".to_owned());
+    tokio::spawn(async move { processes::report(&*log, || described("dev", "dev", &Secret::default())).await });
+}
+
+fn described(tier: &str, name: &str, secret: &Secret) -> Process {
+    Process {
         tier: tier.to_owned(),
-        name: name.clone(),
+        name: name.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: SERVICE_VERSIONS.to_string(),
         tokens: secret.tokens().iter().map(|token| fingerprint(token)).collect(),
-    };
-    tokio::spawn(async move { processes::report(&*log, describe).await });
+        clock_offset_s: 0,
+    }
 }
 
 #[cfg(test)]

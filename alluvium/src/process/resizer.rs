@@ -104,7 +104,7 @@ impl Resizer {
                 let event = decision.event(name);
                 tracing::info!("{}", event.message);
                 counter!("alluvium_compute_resizes_total", "direction" => decision.direction()).increment(1);
-                events::record(&*self.metadata, self.compute.clock.now_us(), event).await;
+                events::record(&*self.metadata, self.compute.clock.now().to_unix_us(), event).await;
             }
             let loan = Loan { zone: self.record.borrow().zone.clone(), bytes: allotment.borrowed_bytes };
             // Health checks report an outage of the log service.

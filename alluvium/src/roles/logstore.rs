@@ -230,7 +230,7 @@ fn steady_clock() -> fn() -> u64 {
     static CLOCK: LazyLock<WallClock> = LazyLock::new(|| WallClock::default().steady());
     // Only jumps after the first reading are seen.
     LazyLock::force(&CLOCK);
-    || CLOCK.now_us()
+    || CLOCK.now().to_unix_us()
 }
 
 /// The status source of a log node. It reports no branch.

@@ -10,8 +10,8 @@ use alluvium_cluster::health::processes;
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::policy::RetentionOptions;
 use alluvium_pageserver::cluster::record::{Identity, MAIN_BRANCH, MAX_TEXT_BYTES};
-use alluvium_pageserver::compaction::{CompactionSettings, Retention};
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::damage::LayerCopies;
 use alluvium_pageserver::{PageHost, PageServerConfig};
@@ -92,14 +92,15 @@ pub struct PageServerArguments {
     #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
     cache: u64,
 
-    /// Amount of log for which history is kept, regardless of its age. Branches and restores can use any state in the history.
-    #[arg(long, env = "ALLUVIUM_RETENTION", default_value = "0", value_parser = size::parse)]
-    retention: u64,
+    /// Amount of log for which a new database keeps history, regardless of its age. Default: none. The value is stored in the database,
+    /// and from then on only `alluvium ctl retention` changes it.
+    #[arg(long, env = "ALLUVIUM_RETENTION", value_parser = size::parse)]
+    retention: Option<u64>,
 
-    /// Time for which history is kept, such as 7d, 12h or 30min. History is removed only when it exceeds both this and
-    /// --retention.
-    #[arg(long, env = "ALLUVIUM_RETENTION_TIME", default_value = "7d", value_parser = size::parse_duration)]
-    retention_time: Duration,
+    /// Time for which a new database keeps history, such as 30d, 12h or 30min. Default: 7d. It is stored like --retention. History is
+    /// removed only when it exceeds both.
+    #[arg(long, env = "ALLUVIUM_RETENTION_TIME", value_parser = size::parse_duration)]
+    retention_time: Option<Duration>,
 
     /// Size of a shard at which all shards of its branch are split in two.
     #[arg(long, env = "ALLUVIUM_SPLIT_AT", default_value = "256GiB", value_parser = size::parse)]
@@ -154,7 +155,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let directory_of_servers = Directory::new(log.clone());
     let descendants = RegisteredDescendants::new(directory_of_servers.clone(), store.clone());
     let defaults = PageServerConfig::new(MAIN_BRANCH, arguments.memory / 4 * 3);
-    let retention = Retention { bytes: arguments.retention, time_us: arguments.retention_time.as_micros() as u64 };
+    let time_us = arguments.retention_time.map(|time| time.as_micros() as u64);
     let offers = Arc::new(JobQueue::default());
     let mut copies: Vec<Arc<dyn LayerCopies>> = vec![Arc::new(cluster.pages(log.clone()))];
     if let Some(url) = arguments.backup_to.as_deref().filter(|url| !url.is_empty()) {
@@ -164,7 +165,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         copies,
         offers: Some(offers.clone()),
         descendants: Some(Arc::new(descendants)),
-        compaction: CompactionSettings { retention, ..defaults.compaction },
+        retention_options: RetentionOptions { bytes: arguments.retention, time_us },
         cache_dir: Some(directory.sub("layers")?),
         cache_disk_bytes: arguments.cache,
         split_bytes: arguments.split_at,

@@ -49,10 +49,11 @@ impl Branch {
         self.directory.is_renamed(self.id, &self.name).await.map_err(unknown)
     }
 
-    /// Whether a primary must not serve it: it has been renamed, or a switchover has stopped writes.
+    /// Whether a primary must not serve it: it has been renamed or deleted, or a switchover has stopped writes.
     pub async fn is_closed(&self) -> Result<bool, NodeError> {
-        let (is_renamed, stop) = futures::join!(self.is_renamed(), WriteStop::read(&*self.metadata));
-        Ok(is_renamed? || stop.map_err(|error| unknown(error.into()))?.is_some())
+        let (is_renamed, is_deleted, stop) =
+            futures::join!(self.is_renamed(), self.directory.is_deleted(self.id), WriteStop::read(&*self.metadata));
+        Ok(is_renamed? || is_deleted.map_err(unknown)? || stop.map_err(|error| unknown(error.into()))?.is_some())
     }
 
     /// Resolves when [`Branch::is_renamed`] holds.

@@ -16,8 +16,10 @@ use futures::future::join_all;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::misdated_commits::Guard;
 use crate::{Branch, Clients};
 
 /// Interval at which running computes are compared with the directory.
@@ -84,6 +86,8 @@ struct Running<S> {
     server: Arc<S>,
     /// The last time at which it was seen with a session.
     used: Instant,
+    /// Its background work, which ends with it.
+    _tasks: JoinSet<()>,
 }
 
 impl<S> Running<S> {
@@ -245,6 +249,7 @@ impl<H: BranchHost> Shared<H> {
         if config.silence_limit.is_some() {
             wait_for_other_writer(branch).await?;
         }
+        let clock = config.clock.clone();
         let compute = Compute::start(config, branch.log.clone(), pages.clone()).await.map_err(unavailable)?;
         let server = match branch.is_closed().await {
             Ok(false) => self.host.open(&compute, branch),
@@ -253,7 +258,11 @@ impl<H: BranchHost> Shared<H> {
         };
         match server {
             Ok(server) => {
-                Ok(Running { name: branch.name.clone(), compute, server: Arc::new(server), used: Instant::now() })
+                let guard = Guard::new(self.clients.clone(), clock, branch.id, compute.positions().2);
+                let mut tasks = JoinSet::new();
+                tasks.spawn(guard.run(Arc::downgrade(&compute)));
+                let name = branch.name.clone();
+                Ok(Running { name, compute, server: Arc::new(server), used: Instant::now(), _tasks: tasks })
             }
             Err(error) => {
                 let _ = timeout(STOP_TIMEOUT, compute.shutdown()).await;

@@ -60,17 +60,17 @@ impl Policy {
 
 /// Holds a lease for the oldest snapshot of a compute, until the future is dropped.
 pub(crate) async fn hold(compute: Arc<Compute>, clients: Clients, config: ComputeConfig) {
-    let branches = Branches::new(Directory::new(clients.metadata), clients.log, clients.pages);
+    let branches = Branches::new(Directory::new(clients.metadata.clone()), clients.log, clients.pages);
     let (name, branch) = (format!("node-{}", config.name.replace('/', "-")), config.branch.to_string());
     let mut policy = Policy::default();
     loop {
         sleep(CHECK_INTERVAL).await;
         let outcome = match policy.observe(compute.oldest_snapshot(), Instant::now()) {
             None => continue,
-            Some(Change::Lease(lsn)) => {
-                let now_us = config.clock.now_us();
-                branches.lease(&name, &branch, lsn, now_us + LEASE_DURATION.as_micros() as u64, now_us).await
-            }
+            Some(Change::Lease(lsn)) => match config.clock.with_log(&*clients.metadata).await {
+                Ok(clocks) => branches.lease(&name, &branch, lsn, clocks.stamp().after(LEASE_DURATION), clocks).await,
+                Err(error) => Err(error.into()),
+            },
             Some(Change::Release) => branches.release(&name, &branch).await,
         };
         if let Err(error) = outcome {

@@ -33,6 +33,7 @@ mod history_lease;
 mod host;
 mod local_pool;
 mod machine;
+mod misdated_commits;
 mod node;
 mod served;
 pub mod takeovers;

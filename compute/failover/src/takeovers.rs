@@ -27,7 +27,7 @@ pub async fn record<S>(
     while node.changed().await.is_ok() {
         let state = node.borrow_and_update().state;
         if state == NodeState::Primary && !matches!(before, NodeState::Primary | NodeState::Suspended) {
-            let now_us = clock.now_us();
+            let now_us = clock.now().to_unix_us();
             let (branch, instance, log, id, cause) = {
                 let served = served.borrow();
                 (
@@ -39,6 +39,7 @@ pub async fn record<S>(
                 )
             };
             let operations = computes.operations().await.unwrap_or_default();
+            // The clocks choose only the wording of the event.
             let is_ordered = operations.iter().any(|(operation, _)| {
                 operation.instance == instance
                     && matches!(operation.verb, Verb::Switchover | Verb::Failover)

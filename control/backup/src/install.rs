@@ -132,12 +132,12 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
         let horizon = HorizonRecord { generation: point.lineage.first_generation(), lsn: manifest.horizon };
         directory.change_horizon(manifest.branch, manifest.shard, &|_| Ok(Some(horizon))).await?;
     }
-    let cancelled =
-        alluvium_cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US))
-            .await;
-    cancelled.map_err(|error| {
+    let margin = alluvium_logstore::time::WallTime::from_unix_us(renewal.now_us.saturating_add(EXPIRY_MARGIN_US));
+    alluvium_cluster::cancel_expiries(&*metadata, margin).await.map_err(|error| {
         BackupError::Damaged(format!("cannot cancel the expiry of restored branches and restore points: {error}"))
     })?;
+    let held = alluvium_cluster::hold_restored_history(&*metadata, &directory).await;
+    held.map_err(|error| BackupError::Damaged(format!("cannot hold the history of restored branches: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())

@@ -11,7 +11,7 @@ use alluvium_logstore::archive::{
 use alluvium_logstore::client::{LogChunk, LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
 use alluvium_storage::layer::format::LayerIdentity;
 use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
@@ -45,8 +45,6 @@ async fn database(keys: &[(&str, Value)]) -> Stores {
     let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
     directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.unwrap();
     directory.renew("database", BranchId(2)).await.unwrap();
-    let lease = LeaseRecord { lsn: END, until_us: HOUR_US };
-    directory.change_lease(MAIN_BRANCH, "point:due", &|_| Ok(Some(lease))).await.unwrap();
     keys.iter().for_each(|(key, value)| metadata.set(key, value.to_string().into()));
     let lineage = Lineage { log: 1, ..Lineage::default() };
     let point = RecoveryPoint { lineage, state: metadata.state(), ..RecoveryPoint::default() };
@@ -216,7 +214,8 @@ async fn nothing_expires_in_the_first_day_after_a_restore() {
     assert_eq!(values("branches/expiry/").await, [json!(later)]);
     let points = values("branches/points/").await;
     assert_eq!((&points[0]["expires_us"], &points[1]["expires_us"]), (&Value::Null, &json!(later)));
-    assert_eq!(directory.load().await.unwrap().leases[&(MAIN_BRANCH, "point:due".to_owned())].until_us, u64::MAX);
+    let lease = directory.load().await.unwrap().leases[&(MAIN_BRANCH, "restored".to_owned())];
+    assert_eq!((lease.lsn, lease.until.to_unix_us()), (Lsn::ZERO, u64::MAX));
 }
 
 #[tokio::test(start_paused = true)]

@@ -465,7 +465,7 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         }
         let end_lsn = end.advance(begin);
         let discarded_bytes = ahead.get(&branch).map_or(0, |reached| reached.0.saturating_sub(end_lsn.0));
-        if !record.hidden {
+        if !record.hidden && record.trashed.is_none() {
             let name = record.name.clone();
             summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
         }

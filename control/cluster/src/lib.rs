@@ -6,10 +6,11 @@
 //! compute/places/<id>       the nodes that hold the instance's slots, in order    Vec<String>
 //! compute/nodes/<name>      the addresses and the state of a node                 Node
 //! compute/operations/<id>   a requested change                                    Operation
-//! branches/expiry/<number>  the time at which a branch is deleted                 u64
+//! branches/expiry/<number>  the time at which a branch is deleted                 WallTime
 //! branches/former-name/<number>  the name that a saved branch had                 String
 //! branches/origin           the identity that a switchover has kept               Origin
 //! branches/points/<name>    a named point in a branch's history                   RestorePoint
+//! branches/deleted/<id>     a restore point that can be brought back              DeletedPoint
 //! branches/slots/<number>   the replication slots of a branch                     defined by computes
 //! stores/<name>             a bucket that COPY can name, with its credentials     NamedStore
 //! ```
@@ -29,6 +30,8 @@
 //!   seconds.
 //! - Expiry marks a branch, then checks for restore points. Their creators write the point, then check for the mark.
 //!   One of them always sees the other.
+//! - A branch or restore point expires, and a deleted one is purged, only when both this process's clock and the log's have reached
+//!   its time.
 
 pub mod branches;
 pub mod health;
@@ -46,9 +49,10 @@ mod stores;
 mod tier_client;
 pub mod write_stop;
 
-pub use branches::expiry::cancel_expiries;
+pub use branches::expiry::{Expiry, cancel_expiries};
+pub use branches::leases::Lease;
 pub use branches::restore_points::RestorePoint;
-pub use branches::retention::Lease;
+pub use branches::restored::hold_restored_history;
 pub use health::PageServerStatus;
 pub use instances::computes::Computes;
 pub use instances::operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_NAME};
+use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
 use alluvium_pageserver::compaction::Retention;
+use alluvium_pageserver::config::WallClock;
 use alluvium_storage::commit::Moment;
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
@@ -51,9 +53,11 @@ pub struct BranchStatus {
     pub commit_us: Option<u64>,
     /// It is being deleted.
     pub deleting: bool,
-    /// Wall clock at which it is deleted, in microseconds since 1970 UTC; none: never.
-    pub expires_us: Option<u64>,
-    /// Its own retention; none: that of the page servers' options.
+    /// The time at which it is deleted; none: never.
+    pub expires: Option<WallTime>,
+    /// It cannot be deleted or restored in place, and does not expire.
+    pub is_protected: bool,
+    /// Its own retention; none: that of the database.
     pub retention: Option<Retention>,
 }
 
@@ -64,8 +68,7 @@ pub struct Storage {
     pub(crate) log: Arc<dyn LogClient>,
     pub(crate) pages: Arc<dyn PageClient>,
     pub(crate) branches: Branches,
-    /// Microseconds since 1970 UTC.
-    clock: fn() -> u64,
+    pub(crate) clock: WallClock,
     /// The last beat of each page server, and when it was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
     /// The page server runs in this process, and sends no heartbeats.
@@ -89,8 +92,13 @@ pub(crate) fn live<'a>(found: &'a Snapshot, name: &str) -> Result<&'a BranchReco
     found.branch(name).ok_or_else(|| Refusal::new(RefusalKind::NotFound, format!("there is no branch {name:?}")))
 }
 
-fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRecord) -> BranchStatus {
-    let name_of = |branch| found.branches.get(&branch).filter(|parent| !parent.hidden && !record.spliced);
+/// Whether a branch is live, or is shown while page servers remove it.
+fn is_listed(record: &BranchRecord) -> bool {
+    !record.hidden && record.trashed.is_none()
+}
+
+fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, WallTime>, record: &BranchRecord) -> BranchStatus {
+    let name_of = |branch| found.branches.get(&branch).filter(|parent| is_listed(parent) && !record.spliced);
     BranchStatus {
         number: record.branch.0,
         name: record.name.clone(),
@@ -98,18 +106,19 @@ fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRe
         created_us: record.created_us,
         commit_us: record.commit_us,
         deleting: record.deleting,
-        expires_us: expiries.get(&record.branch).copied(),
+        expires: expiries.get(&record.branch).copied(),
+        is_protected: record.is_protected,
         retention: record.retention,
     }
 }
 
 impl Storage {
-    /// Of the cluster that a log service belongs to.
+    /// Of the cluster that a log service belongs to. `clock` gives microseconds since 1970 UTC.
     pub fn new(
         log: Arc<dyn LogClient>,
         metadata: Arc<dyn MetadataClient>,
         pages: Arc<dyn PageClient>,
-        clock: fn() -> u64,
+        clock: impl Fn() -> u64 + Send + Sync + 'static,
     ) -> Storage {
         let directory = Directory::new(metadata.clone());
         Storage {
@@ -118,25 +127,30 @@ impl Storage {
             metadata,
             log,
             pages,
-            clock,
+            clock: WallClock::new(clock),
             beats: Mutex::default(),
             is_one_process: false,
         }
     }
 
-    /// The same where all tiers run in one process.
+    /// The same where all tiers run in one process. The log has no other clock there, so the monotonic clock guards against jumps.
     pub fn of_one_process(self) -> Storage {
-        Storage { is_one_process: true, ..self }
+        Storage { is_one_process: true, clock: self.clock.clone().steady(), ..self }
     }
 
-    /// The wall clock, in microseconds since 1970 UTC.
-    pub fn now_us(&self) -> u64 {
-        (self.clock)()
+    /// The wall clock of this process, for times that are only shown.
+    pub fn now(&self) -> WallTime {
+        self.clock.raw()
+    }
+
+    /// The clocks of this process and of the log, for a period that begins or ends now.
+    pub async fn clocks(&self) -> Result<TwoClocks, Refusal> {
+        Ok(self.clock.with_log(&*self.metadata).await?)
     }
 
     /// Adds an event to the cluster's event log.
     pub async fn record(&self, event: Event) {
-        events::record(&*self.metadata, self.now_us(), event).await;
+        events::record(&*self.metadata, self.now().to_unix_us(), event).await;
     }
 
     /// All branches by number, and all page servers by id.
@@ -152,7 +166,7 @@ impl Storage {
             secondary_shards: found.zone_of(id).map_or(0, |record| record.secondaries.len()),
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
-        let listed = found.branches.values().filter(|record| !record.hidden);
+        let listed = found.branches.values().filter(|record| is_listed(record));
         Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
     }
 
@@ -169,7 +183,7 @@ impl Storage {
     /// One branch, by its name or number.
     pub async fn branch(&self, name: &str) -> Result<BranchStatus, Refusal> {
         let found = self.directory.load().await?;
-        let deleting = || found.branches.values().find(|record| record.name == name && !record.hidden);
+        let deleting = || found.branches.values().find(|record| record.name == name && is_listed(record));
         match found.branch(name).or_else(deleting) {
             Some(record) => Ok(shown(&found, &self.expiries().await?, record)),
             None => Err(Refusal::new(RefusalKind::NotFound, format!("there is no branch {name:?}"))),
@@ -178,7 +192,11 @@ impl Storage {
 
     /// The beginning of a branch's window of restore, in microseconds since 1970 UTC; none while page servers do not tell it.
     pub async fn earliest_time_us(&self, branch: &BranchStatus) -> Option<u64> {
-        let (pages, branch) = (&self.pages, BranchId(branch.number));
+        self.earliest_commit_us(BranchId(branch.number)).await
+    }
+
+    pub(crate) async fn earliest_commit_us(&self, branch: BranchId) -> Option<u64> {
+        let pages = &self.pages;
         let oldest = async { pages.commit_at(branch, Moment::Lsn(pages.status(branch).await?.horizon_lsn)).await };
         let found = timeout(WINDOW_WITHIN, oldest).await.ok()?.ok()?;
         found.at.or(found.next).map(|commit| commit.time_us)
@@ -187,7 +205,7 @@ impl Storage {
     /// A problem if a branch has commits that are dated ahead of the clock. Page servers that do not answer are another one.
     pub async fn clock_problem(&self, branch: &BranchStatus) -> Option<Problem> {
         let last = self.pages.commit_at(BranchId(branch.number), Moment::Lsn(Lsn::MAX));
-        let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now_us());
+        let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now().to_unix_us());
         let (name, minutes) = (&branch.name, ahead_us / 60_000_000);
         let message = format!(
             "branch {name} has commits dated {minutes} min ahead of the clock: correct the clocks of the primary and of this \
@@ -199,15 +217,23 @@ impl Storage {
     /// The last commit of a branch at or before a time, in microseconds since 1970 UTC.
     pub async fn state_at(&self, branch: &str, time_us: u64) -> Result<Located, Refusal> {
         let found = self.directory.load().await?;
-        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?)
+        Ok(self
+            .branches
+            .locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now().to_unix_us())
+            .await?)
     }
 
     /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.
-    pub async fn create(&self, name: &str, source: &Source, expires_us: Option<u64>) -> Result<BranchStatus, Refusal> {
-        self.check_expiry(expires_us)?;
+    pub async fn create(
+        &self,
+        name: &str,
+        source: &Source,
+        expires: Option<WallTime>,
+    ) -> Result<BranchStatus, Refusal> {
+        self.check_expiry(expires).await?;
         let record = self.make(name, source).await?;
-        if expires_us.is_some() {
-            self.store_expiry(record.branch, expires_us).await?;
+        if expires.is_some() {
+            self.store_expiry(record.branch, expires).await?;
         }
         self.wait_until_served(record.branch, Lsn::ZERO).await;
         let made = self.branch(&record.branch.to_string()).await?;
@@ -226,22 +252,22 @@ impl Storage {
                 (point.branch.to_string(), BranchPoint::At(point.position()))
             }
         };
-        let found = self.require_free_name(name).await?;
+        let found = self.directory.load().await?;
+        self.free_name(&found, name).await?;
         // The parent may itself be new.
         self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
-        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now_us() }).await?)
+        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now().to_unix_us() }).await?)
     }
 
-    /// Refuses the name of a branch, and takes it from one that is being deleted. Returns the directory as it was read.
-    pub(crate) async fn require_free_name(&self, name: &str) -> Result<Snapshot, Refusal> {
-        let found = self.directory.load().await?;
+    /// Takes a name from the deleted branches that still have it. Refused if a live branch has it.
+    pub(crate) async fn free_name(&self, found: &Snapshot, name: &str) -> Result<(), Refusal> {
         for record in found.branches.values().filter(|record| record.name == name) {
             if record.is_live() {
                 return Err(Refusal::new(RefusalKind::AlreadyExists, format!("branch {name:?} already exists")));
             }
             self.directory.release_name(record.branch).await?;
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Waits until all shards of a branch have read the log up to `lsn`; false after [`FOLLOWED_WITHIN`].
@@ -266,26 +292,20 @@ impl Storage {
         Ok(instances)
     }
 
-    /// Deletes a branch with its restore points. Its descendants keep the history that they have inherited.
-    pub async fn delete(&self, name: &str) -> Result<(), Refusal> {
-        let name = self.remove(name).await?;
-        self.record(Event::info("branch.deleted", &name, format!("branch {name} was deleted"))).await;
-        Ok(())
-    }
-
-    /// Returns the name that the branch had.
-    pub(crate) async fn remove(&self, name: &str) -> Result<String, Refusal> {
+    /// Protects a branch against deletion, expiry and restore in place, or ends that protection. A protected branch loses its expiry time.
+    pub async fn protect(&self, name: &str, is_protected: bool) -> Result<BranchStatus, Refusal> {
         let found = self.directory.load().await?;
         let record = live(&found, name)?;
-        if let Some((id, _)) = self.instances_of(record).await?.first().filter(|_| record.name != MAIN_NAME) {
-            let message = format!("instance {id} serves branch {:?}: delete that first", record.name);
-            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+        if is_protected {
+            self.store_expiry(record.branch, None).await?;
         }
-        self.branches.delete(&record.branch.to_string()).await?;
-        self.forget_restore_points(record.branch).await?;
-        self.forget_replication_slots(record.branch).await?;
-        self.store_former_name(record.branch, None).await?;
-        self.forget_expiry(record.branch).await?;
-        Ok(record.name.clone())
+        self.branches.protect(record.branch, is_protected).await?;
+        let name = &record.name;
+        let event = match is_protected {
+            true => Event::info("branch.protected", name, format!("branch {name} is protected")),
+            false => Event::info("branch.unprotected", name, format!("branch {name} is no longer protected")),
+        };
+        self.record(event).await;
+        self.branch(&record.branch.to_string()).await
     }
 }

@@ -79,10 +79,10 @@ impl Storage {
                 }
                 (created_us, "updated")
             }
-            Some(removed) => (self.now_us().max(removed.created_us + 1), "added"),
+            Some(removed) => (self.now().to_unix_us().max(removed.created_us + 1), "added"),
             None => {
                 self.make_room_for_store().await?;
-                (self.now_us(), "added")
+                (self.now().to_unix_us(), "added")
             }
         };
         let store = NamedStore { name: name.to_owned(), created_us, bucket: Some(bucket) };

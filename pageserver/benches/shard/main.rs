@@ -88,7 +88,7 @@ fn config() -> PageServerConfig {
     let places = setting("ALLUVIUM_BENCH_RUN_PLACES", config.compaction.run_places as u64);
     config.compaction.run_places = usize::try_from(places).expect("a small number");
     // The workload's commits are of 1970.
-    config.compaction.retention.bytes = 1 << 30;
+    config.compaction.retention = alluvium_pageserver::compaction::Retention { bytes: 1 << 30, time_us: 0 };
     PageServerConfig { wait_timeout: Duration::from_secs(600), ..config }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use alluvium_logstore::client::LogClient;
 use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::state_machine::MAX_METADATA_BYTES;
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::MAX_SHARDS;
 use alluvium_storage::{BranchId, Lsn};
@@ -20,7 +21,10 @@ use crate::compaction::Retention;
 /// How long the commit time of a point that was given as an LSN is waited for. It is only shown.
 const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
 /// Longest lease: a day. It can be renewed.
-const MAX_LEASE_US: u64 = 24 * 60 * 60 * 1_000_000;
+const MAX_LEASE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The name of the lease of [`Branches::hold_misdated`].
+const MISDATED_LEASE: &str = "clock-behind";
 
 /// Where a branch leaves its parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,20 +51,27 @@ pub struct NewBranch<'a> {
 
 /// Makes and deletes branches.
 pub struct Branches {
-    directory: Directory,
-    log: Arc<dyn LogClient>,
+    pub(super) directory: Directory,
+    pub(super) log: Arc<dyn LogClient>,
     pages: Arc<dyn PageClient>,
 }
 
-fn refused<T>(reason: String) -> Result<T, DirectoryError> {
+pub(super) fn refused<T>(reason: String) -> Result<T, DirectoryError> {
     Err(DirectoryError::Refused(reason))
 }
 
-fn unanswered(error: PageError) -> DirectoryError {
-    DirectoryError::Refused(format!("the page servers do not answer: {error}"))
+/// Refuses a protected branch. `action` completes the sentence "it cannot be …".
+pub fn refuse_protected(record: &BranchRecord, action: &str) -> Result<(), DirectoryError> {
+    if record.is_protected {
+        let name = &record.name;
+        return refused(format!(
+            "branch {name:?} is protected, so it cannot be {action}; `alluvium ctl branch unprotect` ends the protection"
+        ));
+    }
+    Ok(())
 }
 
-fn check_name(name: &str) -> Result<(), DirectoryError> {
+pub(super) fn check_name(name: &str) -> Result<(), DirectoryError> {
     // A number as a name could be taken for the number of another branch.
     let has_others = |character: char| character == '/' || character.is_control();
     if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.parse::<u64>().is_ok() || name.contains(has_others) {
@@ -68,6 +79,10 @@ fn check_name(name: &str) -> Result<(), DirectoryError> {
         return refused(format!("invalid branch name {name:?}: {rule}"));
     }
     Ok(())
+}
+
+fn unanswered(error: PageError) -> DirectoryError {
+    DirectoryError::Refused(format!("the page servers do not answer: {error}"))
 }
 
 /// The log in the LSNs of a branch and those it comes from.
@@ -101,7 +116,8 @@ impl Branches {
         };
         if self.directory.used_bytes().await? > MAX_METADATA_BYTES / 4 * 3 {
             // The rest is for heartbeats, failover and the records of the branches that exist.
-            return refused("the log service's metadata is three quarters full: delete some branches first".to_owned());
+            let remedy = "delete some branches first; deleted ones count until they are purged";
+            return refused(format!("the log service's metadata is three quarters full: {remedy}"));
         }
         let Located { lsn: branch_lsn, commit_us } =
             self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
@@ -158,20 +174,21 @@ impl Branches {
         self.directory.change_branch(branch, &undone).await
     }
 
-    /// Holds an LSN of a branch until a time (microseconds since 1970 UTC), under a name that one has for oneself: history from
+    /// Holds an LSN of a branch until a time, under a name that one has for oneself: history from
     /// there on stays readable. Again under the same name changes it.
     pub async fn lease(
         &self,
         name: &str,
         branch: &str,
         lsn: Lsn,
-        until_us: u64,
-        now_us: u64,
+        until: WallTime,
+        clocks: TwoClocks,
     ) -> Result<(), DirectoryError> {
-        if until_us > now_us.saturating_add(MAX_LEASE_US) {
-            return refused(format!("a lease (hold on history) lasts {} hours at most", MAX_LEASE_US / 3_600_000_000));
+        // With a wrong clock a lease may be longer than the limit, which only keeps more history.
+        if until.trusting_clocks() > clocks.stamp().after(MAX_LEASE).trusting_clocks() {
+            return refused(format!("a lease (hold on history) lasts {} hours at most", MAX_LEASE.as_secs() / 3600));
         }
-        self.hold(name, branch, lsn, until_us, now_us).await
+        self.hold(name, branch, lsn, until, clocks).await
     }
 
     /// [`Branches::lease`] for any length of time. The caller keeps a record of it that operators can see.
@@ -180,15 +197,15 @@ impl Branches {
         name: &str,
         branch: &str,
         lsn: Lsn,
-        until_us: u64,
-        now_us: u64,
+        until: WallTime,
+        clocks: TwoClocks,
     ) -> Result<(), DirectoryError> {
         if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.contains('/') {
             return refused(format!("invalid lease name {name:?}"));
         }
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(branch) else { return refused(format!("there is no branch {branch:?}")) };
-        let ended = |lease: &LeaseRecord| lease.until_us.saturating_add(MAX_LEASE_US) < now_us;
+        let ended = |lease: &LeaseRecord| clocks.have_reached(lease.until.after(MAX_LEASE));
         let old = snapshot.leases.iter().filter(|((of, _), lease)| *of == record.branch && ended(lease));
         for ((branch, name), _) in old {
             self.directory.change_lease(*branch, name, &|found| Ok(found.filter(|lease| !ended(lease)))).await?;
@@ -199,7 +216,7 @@ impl Branches {
         };
         kept_from(self.pages.status(record.branch).await.map_err(unanswered)?.horizon_lsn)?;
         let before = snapshot.leases.get(&(record.branch, name.to_owned())).copied();
-        let lease = LeaseRecord { lsn, until_us };
+        let lease = LeaseRecord { lsn, until };
         self.directory.change_lease(record.branch, name, &|_| Ok(Some(lease))).await?;
         // Garbage collection publishes its horizon in the directory before it checks leases there.
         let outcome = kept_from(self.directory.load().await?.horizon(record.branch));
@@ -207,6 +224,21 @@ impl Branches {
             self.directory.change_lease(record.branch, name, &|_| Ok(before)).await?;
         }
         outcome
+    }
+
+    /// Keeps the history from `lsn` on for one retention window from now, whatever the times of the commits are. A primary whose clock
+    /// is behind calls this, because its commits look older than they are. An earlier call's LSN stays while its lease lasts.
+    pub async fn hold_misdated(&self, branch: BranchId, lsn: Lsn, clocks: TwoClocks) -> Result<(), DirectoryError> {
+        let snapshot = self.directory.load().await?;
+        // Without a policy no history is removed.
+        let Some(retention) = snapshot.retention_of(branch) else { return Ok(()) };
+        let until = clocks.stamp().after(Duration::from_micros(retention.time_us));
+        let extend = |found: Option<LeaseRecord>| {
+            let earlier = found.filter(|found| !clocks.have_reached(found.until));
+            // The lease is not checked against the horizon: it keeps as much as is still there.
+            Ok(Some(LeaseRecord { lsn: earlier.map_or(lsn, |earlier| earlier.lsn.min(lsn)), until }))
+        };
+        self.directory.change_lease(branch, MISDATED_LEASE, &extend).await
     }
 
     /// Gives a lease up.
@@ -235,7 +267,7 @@ impl Branches {
         Ok(layout.shards())
     }
 
-    /// Says how much of a branch's history is kept; `None`: what the page servers were told when they were started.
+    /// Says how much of a branch's history is kept; `None`: as the database's policy says.
     pub async fn retain(&self, name: &str, retention: Option<Retention>) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
@@ -247,10 +279,14 @@ impl Branches {
     pub async fn replace(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
         let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, ..found };
         self.directory.change_branch(new.branch, &|found| Ok(found.map(inherit))).await?;
+        if let Some(now) = self.directory.load().await?.branches.get(&old.branch) {
+            refuse_protected(now, "restored in place")?;
+        }
         self.directory.set_names(&[(old, &new.name), (new, &old.name)]).await?;
         self.log.acquire_epoch(old.branch).await?;
         // A deletion under the previous name may have overlapped with the swap.
         self.directory.keep_branch(new.branch).await?;
+        self.directory.take_out_of_trash(new.branch).await?;
         self.directory.copy_name(old.branch, &new.name).await?;
         self.directory.copy_name(new.branch, &old.name).await
     }
@@ -271,6 +307,7 @@ impl Branches {
     }
 
     /// The state at a point in a branch's history. Refused if the point lies in the future, is no longer kept, or is a doubtful time.
+    /// `now_us` may be wrong: it only refuses times, and the commit times choose the state.
     pub async fn locate(
         &self,
         snapshot: &Snapshot,
@@ -309,21 +346,30 @@ impl Branches {
         Ok(Located { lsn, commit_us: commit.map(|commit| commit.time_us) })
     }
 
-    /// Deletes a branch. Page servers remove what it has of its own, as far as no descendant needs it.
+    /// Deletes a branch for good. Page servers remove what it has of its own, as far as no descendant needs it.
     pub async fn delete(&self, name: &str) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
+        self.purge(&snapshot, record).await
+    }
+
+    /// [`Branches::delete`] for a branch of `snapshot` that is live or in the trash. Refused if it has moved between the two since.
+    pub async fn purge(&self, snapshot: &Snapshot, record: &BranchRecord) -> Result<(), DirectoryError> {
         let branch = record.branch;
         if record.name == MAIN_NAME {
             return refused(format!("branch {MAIN_NAME:?} cannot be deleted"));
         }
         let hidden = !snapshot.descendants(branch).is_empty();
         let mark = |found: Option<BranchRecord>| {
-            let marked = |found: BranchRecord| match hidden {
+            let Some(found) = found else { return Ok(None) };
+            refuse_protected(&found, "deleted")?;
+            if found.trashed != record.trashed {
+                return refused(format!("branch {branch} was deleted or brought back concurrently"));
+            }
+            Ok(Some(match hidden {
                 true => BranchRecord { hidden, ..found },
                 false => BranchRecord { deleting: true, ..found },
-            };
-            Ok(found.map(marked))
+            }))
         };
         self.directory.change_branch(branch, &mark).await?;
         let now = self.directory.load().await?;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
+use std::time::Duration;
 
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layer::LayerName;
 use alluvium_storage::manifest::{Manifest, StoredManifest};
 use alluvium_storage::object::ObjectStore;
@@ -14,6 +16,7 @@ use super::directory::{Directory, DirectoryError, Snapshot};
 use super::plan::ShardKey;
 use super::record::{BranchRecord, HorizonRecord};
 use crate::compaction::Retention;
+use crate::config::WallClock;
 
 /// Knows what must not be deleted although its branch needs it no longer.
 #[async_trait]
@@ -21,7 +24,8 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     /// Layers of a shard that are named by manifests of branches that come from it. `None` as long as that is not known:
     /// nothing may be deleted then, and no history dropped.
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
-    /// The history to keep for reasons other than child branches. `None` as long as that is not known.
+    /// The history to keep for reasons other than child branches. `None` as long as that is not known, and so also while the
+    /// database has no policy.
     async fn kept(&self, branch: BranchId) -> Option<Kept>;
     /// The last result of [`Descendants::named`], if the heirs have not changed of late. Makes no request, and may be out of date.
     fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
@@ -39,33 +43,33 @@ pub trait Descendants: fmt::Debug + Send + Sync {
 }
 
 /// How much of a branch's history is to be kept.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// The branch's own retention, if it has one.
-    pub retention: Option<Retention>,
-    /// Leases: an LSN each, and the wall clock at its end in microseconds since 1970 UTC.
-    pub leases: Vec<(Lsn, u64)>,
+    /// The branch's own retention, or that of the database.
+    pub retention: Retention,
+    /// The LSN and the end of each lease.
+    pub leases: Vec<(Lsn, WallTime)>,
     /// The wall clock of a log node, if that is another than this process's.
-    pub log_time_us: Option<u64>,
+    pub log_time: Option<WallTime>,
 }
 
 /// A clock that is further ahead of a log node's is reported.
-const CLOCK_TOLERANCE_US: u64 = 60_000_000;
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 impl Kept {
-    /// The time by which history expires: the earlier of the two clocks. One that is ahead must not drop the retention window.
-    pub fn now_us(&self, own_us: u64) -> u64 {
-        let now_us = self.log_time_us.map_or(own_us, |log_us| log_us.min(own_us));
-        if own_us - now_us > CLOCK_TOLERANCE_US {
-            let seconds = (own_us - now_us) / 1_000_000;
+    /// The clocks by which history expires. One that is ahead must not drop the retention window.
+    pub fn clocks(&self, own: &WallClock) -> TwoClocks {
+        let Some(log_time) = self.log_time else { return own.alone() };
+        // The comparison decides only whether a warning is logged.
+        if own.now().trusting_clocks() > log_time.after(CLOCK_TOLERANCE).trusting_clocks() {
             tracing::warn!(
-                seconds,
+                seconds = TwoClocks::new(own.now(), log_time).difference().as_secs(),
                 "this server's clock is ahead of a log node's; using the earlier time for the retention \
                  of old page versions"
             );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
         }
-        now_us
+        own.alone().including(log_time)
     }
 }
 
@@ -120,29 +124,29 @@ fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) 
     heirs.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
 }
 
-fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Kept {
+fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Option<Kept> {
     let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
-    Kept {
-        retention: snapshot.branches.get(&branch).and_then(|record| record.retention),
-        leases: leases.map(|(_, lease)| (lease.lsn, lease.until_us)).collect(),
-        log_time_us: None,
-    }
+    Some(Kept {
+        retention: snapshot.retention_of(branch)?,
+        leases: leases.map(|(_, lease)| (lease.lsn, lease.until)).collect(),
+        log_time: None,
+    })
 }
 
 #[async_trait]
 impl Descendants for RegisteredDescendants {
     async fn kept(&self, branch: BranchId) -> Option<Kept> {
         let snapshot = self.load().await?;
-        let mut kept = kept_in(&snapshot, branch);
+        let mut kept = kept_in(&snapshot, branch)?;
         // A restore must be able to go back to the recovery point.
         let recoverable = self.directory.recoverable_lsn(&snapshot, branch).await.ok()?;
-        kept.leases.extend(recoverable.map(|lsn| (lsn, u64::MAX)));
-        kept.log_time_us = self.directory.metadata.remote_time_us().await.ok()?;
+        kept.leases.extend(recoverable.map(|lsn| (lsn, WallTime::NEVER)));
+        kept.log_time = self.directory.metadata.remote_time_us().await.ok()?.map(WallTime::from_unix_us);
         Some(kept)
     }
 
     fn kept_of_late(&self, branch: BranchId) -> Option<Kept> {
-        Some(kept_in(&*self.directory.recent()?, branch))
+        kept_in(&*self.directory.recent()?, branch)
     }
 
     fn named_of_late(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>> {

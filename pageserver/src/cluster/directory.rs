@@ -9,6 +9,7 @@ use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
 
+use super::policy::HistoryPolicy;
 use super::record::{
     BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names,
     decode_number, encode_number,
@@ -26,6 +27,7 @@ const HORIZONS: &str = "pages/horizons/";
 const INHERITED: &str = "pages/inherited/";
 const DAMAGE: &str = "pages/damage/";
 pub(super) const NAMES: &str = "pages/names";
+pub(super) const POLICY: &str = "pages/policy";
 /// Metadata key of the identity.
 pub(super) const STORE: &str = "pages/store";
 /// Metadata key of the reason why a server was refused. Servers that work remove it.
@@ -79,6 +81,8 @@ pub struct Snapshot {
     pub damage: BTreeMap<(BranchId, ShardId), String>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
     pub next_branch: BranchId,
+    /// The database's policy; `None` until the first page server has started.
+    pub policy: Option<HistoryPolicy>,
     /// The identity that the log shares with its object store.
     pub store: Option<String>,
     /// The last [`DirectoryError::Mismatch`] of a server, until one works with this log.
@@ -207,6 +211,8 @@ impl Directory {
                 snapshot.inherited.insert(shard, decode_number(&value.bytes)?.0);
             } else if let Some(shard) = key.strip_prefix(DAMAGE).and_then(parse_shard) {
                 snapshot.damage.insert(shard, text(&value.bytes));
+            } else if key == POLICY {
+                snapshot.policy = Some(HistoryPolicy::decode(&value.bytes)?);
             } else if key == STORE {
                 snapshot.store = Some(text(&value.bytes));
             } else if key == REFUSAL {

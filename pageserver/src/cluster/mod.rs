@@ -4,6 +4,7 @@
 //! pages/servers/<id>       one for each server: its address, and a number that it raises every half second
 //! pages/branches/<branch>  one for each branch: its layout, its parent, and the owner of each shard
 //! pages/names              the names that restores in place have given to branches
+//! pages/policy             how long history and deleted branches are kept
 //! pages/zones/<id>         one for each server with a zone: the zone, and the shards of which it has a secondary
 //! pages/damage/<branch>/<shard>  a shard's damage, and the position of its scrubber
 //! pages/store              the identity of the object store that all of them use
@@ -23,11 +24,13 @@ pub mod directory;
 mod hedging;
 mod names;
 pub mod plan;
+pub mod policy;
 pub mod record;
 pub mod restored;
 pub mod routes;
 pub(crate) mod store_identity;
 pub mod times;
+mod trash;
 mod zones;
 
 #[cfg(test)]

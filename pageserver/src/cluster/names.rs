@@ -47,6 +47,17 @@ impl Directory {
         self.change(NAMES, &|bytes| decode_names(bytes), &encode_names, &swap).await
     }
 
+    /// Removes the name that a restore in place has given to a branch, so that the name in its own record applies.
+    pub(super) async fn forget_swapped_name(&self, branch: BranchId) -> Result<(), DirectoryError> {
+        let forget = |mut found: Option<BTreeMap<BranchId, String>>| {
+            if let Some(names) = &mut found {
+                names.remove(&branch);
+            }
+            Ok(found)
+        };
+        self.change(NAMES, &|bytes| decode_names(bytes), &encode_names, &forget).await
+    }
+
     /// Writes a name into the branch's own record, where programs from before `pages/names` read it.
     pub(super) async fn copy_name(&self, branch: BranchId, name: &str) -> Result<(), DirectoryError> {
         let rename = |found: BranchRecord| match found.is_unnamed() {

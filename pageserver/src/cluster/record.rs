@@ -6,25 +6,31 @@
 //! server: version (1) · 'S' · incarnation (16) · beat (8) · address · crc32 of everything before (4)
 //! branch: version (1) · 'B' · fate (1) · branch (8) · parent (8, 0: none) · branch LSN (8) · created, µs since 1970 (8) ·
 //!         shards (4) · stripe pages (4) · retention: bytes (8) · µs (8) · commit time at the branch LSN, µs (8, 0: unknown) ·
-//!         name · (owner · moving to)* · crc32 of everything before (4)
+//!         name · (owner · moving to)* · [time of deletion, µs (8) · former name] · crc32 of everything before (4)
 //! number: version (1) · 'N' · the next branch's number (8) · crc32 of everything before (4)
 //! lease:  version (1) · 'L' · LSN (8) · end, µs since 1970 (8) · crc32 of everything before (4)
 //! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
 //! zone:   version (1) · 'Z' · incarnation (16) · takes secondaries (1) · zone · count (4) · (branch (8) · shard (4))* · crc32 (4)
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
+//! policy: version (1) · 'P' · origin (1) · retention: bytes (8) · µs (8) · time for which deletions are kept, µs (8) · crc32 (4)
+//! options: version (1) · 'O' · retention: bytes (8) · µs (8), each all ones if it is not given · crc32 (4)
 //! ```
 //!
-//! A retention of all ones in both numbers is that of the page servers' options.
+//! A retention of all ones in both numbers is that of the database.
 //! A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
-//! To that are added 4: hidden, 8: retired, 16: an ancestor has been left out.
+//! To that are added 4: hidden, 8: retired, 16: an ancestor has been left out, 32: the time of deletion and the former name are
+//! present, 64: protected. The origin of a policy is 0: the default, 1: an option of a page server, 2: a command.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use super::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
 use crate::compaction::Retention;
 
 /// The branch that a new database begins with.
@@ -116,10 +122,23 @@ pub struct BranchRecord {
     pub retired: bool,
     /// Its parent was removed, and `parent` names an earlier ancestor. The LSN is still that at which this branch begins.
     pub spliced: bool,
-    /// How much of its history is kept; `None`: what the page servers were told when they were started.
+    /// A user has deleted it, and could bring it back at first: see [`BranchRecord::is_in_trash`].
+    pub trashed: Option<Trashed>,
+    /// It cannot be deleted or restored in place, and does not expire.
+    pub is_protected: bool,
+    /// How much of its history is kept; `None`: as the database's policy says.
     pub retention: Option<Retention>,
     /// One for each shard.
     pub placements: Vec<Placement>,
+}
+
+/// The deletion of a branch that can be undone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trashed {
+    /// The time from which the branch is kept for [`HistoryPolicy::keep_deleted`]. [`WallTime::NEVER`]: that period has not begun.
+    pub since: WallTime,
+    /// The name that the branch had. Another branch may have it now.
+    pub name: String,
 }
 
 /// A reader's right to an LSN for a time: history from there on is kept.
@@ -127,8 +146,8 @@ pub struct BranchRecord {
 pub struct LeaseRecord {
     /// Oldest LSN that is read.
     pub lsn: Lsn,
-    /// Wall clock at its end, in microseconds since 1970 UTC.
-    pub until_us: u64,
+    /// Its end.
+    pub until: WallTime,
 }
 
 /// From where on an owner of a shard keeps history, told before it drops what lies below.
@@ -246,16 +265,63 @@ impl LeaseRecord {
         let mut bytes = BytesMut::new();
         bytes.put_slice(&[VERSION, b'L']);
         bytes.put_u64_le(self.lsn.0);
-        bytes.put_u64_le(self.until_us);
+        bytes.put_u64_le(self.until.to_unix_us());
         finish(bytes)
     }
 
     /// Checks and reads what [`LeaseRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<LeaseRecord, RecordError> {
         let mut input = Input::new(bytes, b'L')?;
-        let record = LeaseRecord { lsn: Lsn(input.u64()?), until_us: input.u64()? };
+        let record = LeaseRecord { lsn: Lsn(input.u64()?), until: WallTime::from_unix_us(input.u64()?) };
         input.end()?;
         Ok(record)
+    }
+}
+
+impl HistoryPolicy {
+    /// As it is stored.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        bytes.put_slice(&[VERSION, b'P', self.origin as u8]);
+        bytes.put_u64_le(self.retention.bytes);
+        bytes.put_u64_le(self.retention.time_us);
+        bytes.put_u64_le(u64::try_from(self.keep_deleted.as_micros()).unwrap_or(u64::MAX));
+        finish(bytes)
+    }
+
+    /// Checks and reads what [`HistoryPolicy::encode`] gave.
+    pub fn decode(bytes: &[u8]) -> Result<HistoryPolicy, RecordError> {
+        let mut input = Input::new(bytes, b'P')?;
+        let origin = match input.take(1)?[0] {
+            0 => PolicyOrigin::Default,
+            1 => PolicyOrigin::Option,
+            2 => PolicyOrigin::Command,
+            _ => return Err(RecordError("invalid origin of a policy")),
+        };
+        let retention = Retention { bytes: input.u64()?, time_us: input.u64()? };
+        let keep_deleted = Duration::from_micros(input.u64()?);
+        input.end()?;
+        Ok(HistoryPolicy { retention, keep_deleted, origin })
+    }
+}
+
+impl RetentionOptions {
+    /// As it is stored.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        bytes.put_slice(&[VERSION, b'O']);
+        bytes.put_u64_le(self.bytes.unwrap_or(u64::MAX));
+        bytes.put_u64_le(self.time_us.unwrap_or(u64::MAX));
+        finish(bytes)
+    }
+
+    /// Checks and reads what [`RetentionOptions::encode`] gave.
+    pub fn decode(bytes: &[u8]) -> Result<RetentionOptions, RecordError> {
+        let mut input = Input::new(bytes, b'O')?;
+        let given = |number: u64| (number != u64::MAX).then_some(number);
+        let options = RetentionOptions { bytes: given(input.u64()?), time_us: given(input.u64()?) };
+        input.end()?;
+        Ok(options)
     }
 }
 
@@ -343,6 +409,8 @@ impl BranchRecord {
             hidden: false,
             retired: false,
             spliced: false,
+            trashed: None,
+            is_protected: false,
             retention: None,
             layout,
             placements: layout.ids().map(|_| Placement::default()).collect(),
@@ -351,7 +419,12 @@ impl BranchRecord {
 
     /// Whether it exists for users.
     pub fn is_live(&self) -> bool {
-        !self.deleting && !self.hidden
+        !self.deleting && !self.hidden && self.trashed.is_none()
+    }
+
+    /// Whether it is deleted and can be brought back. Page servers and backups treat it like a live branch.
+    pub fn is_in_trash(&self) -> bool {
+        !self.deleting && !self.hidden && self.trashed.is_some()
     }
 
     /// Whether page servers attach its shards.
@@ -385,6 +458,7 @@ impl BranchRecord {
         assert!(self.deleting || !self.swept, "branch {} is marked as removed but is in use", self.branch);
         assert!(self.hidden || !self.retired, "branch {} is marked as retired but is in use", self.branch);
         let flags = u8::from(self.hidden) << 2 | u8::from(self.retired) << 3 | u8::from(self.spliced) << 4;
+        let flags = flags | u8::from(self.trashed.is_some()) << 5 | u8::from(self.is_protected) << 6;
         bytes.put_slice(&[BRANCH_VERSION, b'B', flags | (u8::from(self.deleting) + u8::from(self.swept))]);
         let (parent, branch_lsn) = self.parent.unwrap_or_default();
         for number in [self.branch.0, parent.0, branch_lsn.0, self.created_us] {
@@ -403,6 +477,10 @@ impl BranchRecord {
             put_text(&mut bytes, &placement.owner);
             put_text(&mut bytes, &placement.moving_to);
         }
+        if let Some(trashed) = &self.trashed {
+            bytes.put_u64_le(trashed.since.to_unix_us());
+            put_text(&mut bytes, &trashed.name);
+        }
         finish(bytes)
     }
 
@@ -410,8 +488,8 @@ impl BranchRecord {
     pub fn decode(bytes: &[u8]) -> Result<BranchRecord, RecordError> {
         let mut input = Input::new(bytes, b'B')?;
         let fate = input.take(1)?[0];
-        let [hidden, retired, spliced] = [4, 8, 16].map(|flag| fate & flag != 0);
-        let (deleting, swept) = match fate & !(4 | 8 | 16) {
+        let [hidden, retired, spliced, is_trashed, is_protected] = [4, 8, 16, 32, 64].map(|flag| fate & flag != 0);
+        let (deleting, swept) = match fate & !(4 | 8 | 16 | 32 | 64) {
             0 => (false, false),
             1 => (true, false),
             2 => (true, true),
@@ -434,11 +512,15 @@ impl BranchRecord {
             hidden,
             retired,
             spliced,
+            is_protected,
             retention,
             ..named
         };
         for placement in &mut record.placements {
             *placement = Placement { owner: input.text()?, moving_to: input.text()? };
+        }
+        if is_trashed {
+            record.trashed = Some(Trashed { since: WallTime::from_unix_us(input.u64()?), name: input.text()? });
         }
         input.end()?;
         Ok(record)

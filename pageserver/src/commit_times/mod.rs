@@ -20,6 +20,7 @@ pub(crate) mod steady_clock;
 mod tests;
 mod write;
 
+use alluvium_logstore::time::TwoClocks;
 use alluvium_storage::Lsn;
 use alluvium_storage::commit::{Commit, Moment, Neighbours};
 use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
@@ -89,11 +90,12 @@ impl Shard {
     }
 
     /// The oldest LSN that a retention of `window_us` keeps.
-    pub(crate) async fn retained_from(&self, window_us: u64, now_us: u64) -> Lsn {
+    pub(crate) async fn retained_from(&self, window_us: u64, clocks: TwoClocks) -> Lsn {
         if window_us == 0 {
             return Lsn::MAX;
         }
-        let (view, limit_us) = (self.view(), now_us.saturating_sub(window_us));
+        let view = self.view();
+        let limit_us = clocks.reached().to_unix_us().saturating_sub(window_us);
         let probes = match self.probe(&view, Moment::Time(limit_us)).await {
             Ok(probes) => probes,
             // A damaged time layer must not hold history for ever. The descriptors give a result that keeps more.
@@ -104,6 +106,7 @@ impl Shard {
                 return old.last().map_or(Lsn::ZERO, |layer| layer.visible_lsn);
             }
         };
-        search::retained_from(&probes, now_us)
+        // A commit counts as dated ahead only if it is ahead of both clocks, because such a commit is dropped sooner.
+        search::retained_from(&probes, clocks.stamp().to_unix_us())
     }
 }

@@ -57,10 +57,10 @@ impl WallClock {
     #[must_use]
     pub fn steady(self) -> WallClock {
         let (began, raw) = (Instant::now(), self.raw.clone());
-        let offsets = Mutex::new(Offsets { accepted_us: self.now_us().cast_signed(), jump: None });
+        let offsets = Mutex::new(Offsets { accepted_us: self.now().to_unix_us().cast_signed(), jump: None });
         let now = Arc::new(move || {
             // In this order: a pause between the readings then looks like a jump, which the next reading takes back.
-            let (elapsed_us, wall_us) = (began.elapsed().as_micros() as i64, self.now_us().cast_signed());
+            let (elapsed_us, wall_us) = (began.elapsed().as_micros() as i64, self.now().to_unix_us().cast_signed());
             (elapsed_us + offsets.lock().observe(wall_us - elapsed_us)).cast_unsigned()
         });
         WallClock { now, raw }

@@ -49,7 +49,7 @@ pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
 pub use tiling::{Tile, Tiling};
 
-/// When layers are rewritten, and how much history is kept.
+/// When and how layers are rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionSettings {
     /// Runs of records that are left beside each other; one more, and some are merged.
@@ -66,7 +66,8 @@ pub struct CompactionSettings {
     pub hot_page_records: usize,
     /// A layer is closed at the first page boundary after this many bytes.
     pub layer_target_bytes: u64,
-    /// How long old LSNs stay readable, unless the branch says otherwise.
+    /// The retention of a shard that runs without a directory, as in a test. By default it keeps everything.
+    /// A shard with a directory ignores this, and follows the stored [policy](crate::cluster::policy).
     pub retention: Retention,
 }
 
@@ -79,10 +80,13 @@ pub struct Retention {
     pub time_us: u64,
 }
 
-impl Default for Retention {
-    /// Seven days. A distance in the log would keep the history of an idle database for ever.
-    fn default() -> Retention {
-        Retention { bytes: 0, time_us: 7 * 24 * 60 * 60 * 1_000_000 }
+impl Retention {
+    /// The retention that removes no history.
+    pub const EVERYTHING: Retention = Retention { bytes: u64::MAX, time_us: u64::MAX };
+
+    /// Whether this keeps all history that `other` keeps.
+    pub fn covers(&self, other: Retention) -> bool {
+        self.bytes >= other.bytes && self.time_us >= other.time_us
     }
 }
 
@@ -97,7 +101,7 @@ impl Default for CompactionSettings {
             max_depth: 7,
             hot_page_records: 512,
             layer_target_bytes: 64 << 20,
-            retention: Retention::default(),
+            retention: Retention::EVERYTHING,
         }
     }
 }

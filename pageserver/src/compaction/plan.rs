@@ -2,7 +2,9 @@
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
@@ -241,14 +243,19 @@ pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Op
 }
 
 /// Leases count for so long after their end: clocks differ.
-const LEASE_GRACE_US: u64 = 60_000_000;
+const LEASE_GRACE: Duration = Duration::from_secs(60);
 
 /// Oldest LSN that must stay readable, of what is durable now. The wall clock decides how much is kept, never what is right.
 ///
 /// The retention is given as a distance in the log, and as the LSN that its time keeps according to the commit times.
-pub fn keep_from(manifest: &Manifest, (bytes, by_time): (u64, Lsn), leases: &[(Lsn, u64)], now_us: u64) -> Lsn {
+pub fn keep_from(
+    manifest: &Manifest,
+    (bytes, by_time): (u64, Lsn),
+    leases: &[(Lsn, WallTime)],
+    clocks: TwoClocks,
+) -> Lsn {
     let by_bytes = Lsn(manifest.durable_lsn.0.saturating_sub(bytes));
-    let held = leases.iter().filter(|(_, until_us)| until_us.saturating_add(LEASE_GRACE_US) > now_us);
+    let held = leases.iter().filter(|(_, until)| !clocks.have_reached(until.after(LEASE_GRACE)));
     held.map(|(lsn, _)| *lsn).chain([by_bytes, by_time]).min().expect("at least two")
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
@@ -188,8 +189,11 @@ fn depth_is_the_deepest_tile() {
 fn what_is_kept() {
     let manifest = manifest(&[('d', 1, ALL, 0, 1000, 1)]);
     let check = |bytes: u64, by_time: u64, leases: &[(u64, u64)], now_us: u64, expected: u64| {
-        let leases: Vec<_> = leases.iter().map(|(lsn, until_us)| (Lsn(*lsn), *until_us)).collect();
-        let found = keep_from(&manifest, (bytes, Lsn(by_time)), &leases, now_us);
+        let leases: Vec<_> =
+            leases.iter().map(|(lsn, until_us)| (Lsn(*lsn), WallTime::from_unix_us(*until_us))).collect();
+        // The other clock is far ahead, which ends no lease.
+        let clocks = TwoClocks::new(WallTime::from_unix_us(now_us), WallTime::from_unix_us(1 << 60));
+        let found = keep_from(&manifest, (bytes, Lsn(by_time)), &leases, clocks);
         assert_eq!(found, Lsn(expected), "{bytes} bytes, from {by_time} by time, {leases:?} at {now_us}");
     };
     // By distance, by time, and whichever is more.

@@ -120,7 +120,7 @@ pub(crate) async fn check_shard(
     };
     let checked: Result<(), PageError> = checked.await;
     if checked.is_ok() || of_pages.damages > 0 {
-        let found_us = shard.config.clock.now_us();
+        let found_us = shard.config.clock.now().to_unix_us();
         let first =
             of_pages.damaged.first().map(|fault| Damage { found_us, fault: fault.clone(), ..Damage::default() });
         shard.findings.set("", first.into_iter().collect(), "the latest check no longer finds the damage", found_us);
@@ -139,7 +139,7 @@ async fn check_columns(shard: &Shard, bytes_per_second: u64, report: &mut ScrubR
     let found = stored_columns::scrub(&shard.store, &prefix, goes_on).await;
     for finding in found.map_err(|error| PageError::Unavailable { reason: error.to_string() })? {
         report.note(finding.to_string());
-        shard.findings.note_repaired(finding, shard.config.clock.now_us());
+        shard.findings.note_repaired(finding, shard.config.clock.now().to_unix_us());
     }
     Ok(())
 }

@@ -427,7 +427,7 @@ impl Shard {
     pub fn note_manifest_repair(&self) {
         let Role::Owner(owner) = &self.role else { return };
         for finding in owner.take_repaired() {
-            self.findings.note_repaired(finding, self.config.clock.now_us());
+            self.findings.note_repaired(finding, self.config.clock.now().to_unix_us());
         }
     }
 

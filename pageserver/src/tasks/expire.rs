@@ -96,15 +96,16 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
 /// The cutoff, which is the end of a commit or the LSN of a lease, and the length of a step. `None` while they are not known.
 async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Option<(Lsn, Duration)> {
     let (config, kept) = (&shard.config, kept?);
-    let (retention, now_us) =
-        (kept.retention.unwrap_or(config.compaction.retention), kept.now_us(config.clock.now_us()));
+    let retention = kept.retention;
+    let clocks = kept.clocks(&config.clock);
     let phase = (config.branch.0 << 8 ^ config.shard.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let mut cutoff = shard.retained_from(retention.cutoff_age_us(now_us, phase), now_us).await;
+    let age_us = retention.cutoff_age_us(clocks.reached().to_unix_us(), phase);
+    let mut cutoff = shard.retained_from(age_us, clocks).await;
     let by_bytes = retention.cutoff_by_bytes(manifest.durable_lsn);
     if retention.bytes > 0 && by_bytes < cutoff {
         cutoff = shard.commit_at(Moment::Lsn(by_bytes)).await.ok()?.at.map_or(Lsn::ZERO, |commit| commit.lsn);
     }
-    let cutoff = keep_from(manifest, (0, cutoff), &kept.leases, now_us);
+    let cutoff = keep_from(manifest, (0, cutoff), &kept.leases, clocks);
     // A branch that was never written copies pages of its parent in one pass at the end of the window, not in each step.
     let is_unwritten =
         config.branch_history.ancestors().last().is_some_and(|(_, begin)| manifest.durable_lsn <= *begin);
@@ -116,13 +117,14 @@ async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Optio
 /// has no history below it, so a sound copy that turns up later could not repair it.
 async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<String>>, JobError> {
     repair(shard, false).await?;
-    let mut now_us = shard.config.clock.now_us();
+    let mut clocks = shard.config.clock.alone();
     if !shard.findings.lasting().is_empty() {
         let Some(kept) = kept(shard).await else { return Ok(None) };
+        clocks = kept.clocks(&shard.config.clock);
         // The later of the two clocks: one that is behind must not shorten the time for a repair.
-        shard.findings.clamp_times(shard.config.clock.raw_us().max(kept.log_time_us.unwrap_or(0)));
-        now_us = kept.now_us(now_us);
+        shard.findings.clamp_times(clocks.stamp().to_unix_us());
     }
+    let now_us = clocks.reached().to_unix_us();
     let is_old = |damage: &Damage| Duration::from_micros(now_us.saturating_sub(damage.found_us) / STEPS) >= step;
     let lasting = shard.findings.lasting().into_iter().filter(|damage| !damage.pages.is_empty());
     Ok(lasting.map(|damage| is_old(&damage).then_some(damage.object)).collect())
@@ -168,7 +170,9 @@ async fn pass(shard: &Arc<Shard>, cutoff: Lsn, (budget, step): (&mut Budget, Dur
 
 /// Drops the expired time layers. Garbage collection does so only when it has something else to do.
 async fn remove_times(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
-    let expired = |manifest: &mut Manifest| commit_times::expire(manifest, cutoff, shard.config.clock.now_us());
+    // The cutoff decides what is dropped. The clock only limits for how long a dropped commit makes later times doubtful.
+    let now_us = shard.config.clock.now().to_unix_us();
+    let expired = |manifest: &mut Manifest| commit_times::expire(manifest, cutoff, now_us);
     if !expired(&mut shard.manifest().await).is_empty() {
         let change = |manifest: &mut Manifest| {
             let layers = expired(manifest);

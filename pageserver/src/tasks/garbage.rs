@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::LogClient;
+use alluvium_logstore::time::TwoClocks;
 use alluvium_storage::Lsn;
 use alluvium_storage::layer::{LayerDescriptor, LayerId, LayerName};
 use alluvium_storage::manifest::Manifest;
@@ -49,7 +50,7 @@ fn due_garbage(shard: &Shard, manifest: &Manifest, keep_from: Lsn) -> Option<Gar
 pub(super) async fn kept(shard: &Shard) -> Option<Kept> {
     match &shard.config.descendants {
         Some(descendants) => descendants.kept(shard.config.branch).await,
-        None => Some(Kept::default()),
+        None => Some(Kept { retention: shard.config.compaction.retention, leases: Vec::new(), log_time: None }),
     }
 }
 
@@ -59,10 +60,10 @@ pub(super) fn kept_of_late(shard: &Shard) -> Option<Kept> {
 }
 
 /// The LSN from which history is to be kept, if something before it can be dropped.
-async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, now_us: u64) -> Option<Lsn> {
-    let retention = kept.retention.unwrap_or(shard.config.compaction.retention);
-    let by_time = shard.retained_from(retention.time_us, now_us).await;
-    let intended = keep_from(manifest, (retention.bytes, by_time), &kept.leases, now_us);
+async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, clocks: TwoClocks) -> Option<Lsn> {
+    let retention = kept.retention;
+    let by_time = shard.retained_from(retention.time_us, clocks).await;
+    let intended = keep_from(manifest, (retention.bytes, by_time), &kept.leases, clocks);
     due_garbage(shard, manifest, intended).map(|_| intended)
 }
 
@@ -86,20 +87,19 @@ pub(super) async fn drop_due_history(shard: &Shard) -> bool {
     if due_garbage(shard, &manifest, manifest.durable_lsn).is_none() {
         return false;
     }
-    let now_us = shard.config.clock.now_us();
     if let Some(kept) = kept_of_late(shard)
-        && due_horizon(shard, &manifest, &kept, now_us).await.is_none()
+        && due_horizon(shard, &manifest, &kept, shard.config.clock.alone()).await.is_none()
     {
         return false;
     }
     let Some(before) = kept(shard).await else { return false };
-    let now_us = before.now_us(now_us);
-    let Some(intended) = due_horizon(shard, &manifest, &before, now_us).await else { return false };
+    let clocks = before.clocks(&shard.config.clock);
+    let Some(intended) = due_horizon(shard, &manifest, &before, clocks).await else { return false };
     if !tell_horizon(shard, intended.max(manifest.horizon)).await {
         return false;
     }
     // Lost, or the server stops: the change may be in or not, and what was told stays.
-    let Ok(dropped) = drop_history(shard, intended, now_us).await else { return false };
+    let Ok(dropped) = drop_history(shard, intended, clocks).await else { return false };
     tell_horizon(shard, shard.manifest().await.horizon).await;
     dropped
 }
@@ -115,19 +115,19 @@ async fn tell_horizon(shard: &Shard, horizon: Lsn) -> bool {
 }
 
 /// False while a branch may still be going to begin with what would be dropped. An error: it is not known what became of it.
-async fn drop_history(shard: &Shard, intended: Lsn, now_us: u64) -> Result<bool, OwnerError> {
+async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result<bool, OwnerError> {
     if needed_elsewhere(shard).await.is_none() {
         return Ok(false);
     }
     let Some(Kept { leases, .. }) = kept(shard).await else { return Ok(false) };
     let mut dropped = false;
     let change = |manifest: &mut Manifest| {
-        let keep_from = keep_from(manifest, (0, intended), &leases, now_us);
+        let keep_from = keep_from(manifest, (0, intended), &leases, clocks);
         // Planned anew: flushes went on meanwhile.
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);
             manifest.horizon = garbage.horizon;
-            let times = expire(manifest, shard.cutoff(), now_us);
+            let times = expire(manifest, shard.cutoff(), clocks.reached().to_unix_us());
             discard(manifest, &times);
             dropped = true;
         }

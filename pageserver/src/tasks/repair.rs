@@ -123,7 +123,12 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
 
 fn note(shard: &Shard, layer: &LayerDescriptor, found: &Inspection, remedy: &str) {
     let clock = &shard.config.clock;
-    shard.findings.set(&layer.key(), Damage::of(layer, found, clock.raw_us()), remedy, clock.now_us());
+    shard.findings.set(
+        &layer.key(),
+        Damage::of(layer, found, clock.raw().to_unix_us()),
+        remedy,
+        clock.now().to_unix_us(),
+    );
 }
 
 /// Fills the holes of the first source that has a sound copy.

@@ -22,7 +22,8 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
     loop {
         let position = shard.findings.scrub_position().unwrap_or(ScrubPosition::Wait(0));
         if let ScrubPosition::Wait(until_us) = position {
-            let wait = Duration::from_micros(until_us.saturating_sub(config.clock.now_us()));
+            // A wrong clock can only make the next check come sooner, because the pause has an upper bound.
+            let wait = Duration::from_micros(until_us.saturating_sub(config.clock.now().to_unix_us()));
             shard.pause(wait.min(config.scrub_pause)).await;
         }
         if shard.stopping() || shard.is_lost() {
@@ -39,7 +40,7 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
                     %branch, shard = %id, layers = report.layers, pages = report.pages,
                     "integrity check of a storage shard finished"
                 );
-                reached(ScrubPosition::after(config.clock.now_us(), config.scrub_pause));
+                reached(ScrubPosition::after(config.clock.now().to_unix_us(), config.scrub_pause));
             }
             Err(error) => {
                 tracing::warn!(%branch, shard = %id, %error, "integrity check of a storage shard was interrupted");

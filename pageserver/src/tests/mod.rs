@@ -42,7 +42,9 @@ pub(crate) fn config() -> PageServerConfig {
     config.compaction.image_job_bytes = 40 << 10;
     config.compaction.hot_page_records = 4;
     // The workload's commits are of 1970.
-    config.compaction.retention.bytes = 1 << 30;
+    config.compaction.retention =
+        Retention { bytes: 1 << 30, ..crate::cluster::policy::HistoryPolicy::DEFAULT.retention };
+    config.retention_options = config.compaction.retention.into();
     config.recent_commits = 16;
     config
 }

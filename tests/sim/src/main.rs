@@ -239,6 +239,8 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "bits_flipped",
         "wrong_clocks",
         "expiries_checked",
+        "undeleted",
+        "purged",
     ];
     let names: &[&str] = match arguments {
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],

@@ -1,5 +1,9 @@
 //! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
+mod deleted;
+pub mod restore_point;
+pub mod retention;
+
 use std::time::Duration;
 
 use alluvium_control::admin::percent_encoded;
@@ -9,6 +13,8 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use self::deleted::{DeleteArguments, DeletedCommand};
+use self::retention::{Limits, RetentionArguments};
 use super::api::{Api, list, short_name, short_time, text};
 use super::output::{Consent, cell, table};
 use crate::options::size;
@@ -110,17 +116,15 @@ pub enum BranchCommand {
         #[arg(value_parser = size::parse_duration)]
         time: Option<Duration>,
     },
-    /// Sets how much history a branch keeps. History is removed only when it exceeds both limits. Without options, the page
-    /// servers' defaults apply.
+    /// Sets how much history a branch keeps, like `alluvium ctl retention --branch`. Without options, the retention of the database
+    /// applies again.
     Retention {
         /// Branch name or number.
         name: String,
-        /// Amount of log to keep history for, such as 10GiB.
-        #[arg(long, value_parser = size::parse, requires = "time")]
-        bytes: Option<u64>,
-        /// Time to keep history for, such as 7d, 12h or 30min.
-        #[arg(long, value_parser = size::parse_duration, requires = "bytes")]
-        time: Option<Duration>,
+        #[command(flatten)]
+        limits: Limits,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Creates or renews a lease, which keeps the history from an LSN onward readable regardless of retention.
     Lease {
@@ -143,13 +147,20 @@ pub enum BranchCommand {
         #[command(flatten)]
         of: OfBranch,
     },
-    /// Deletes a branch permanently. Its descendants keep the history that they have inherited.
-    Delete {
+    /// Protects a branch against deletion, expiry and restore in place.
+    Protect {
         /// Branch name or number.
         name: String,
-        #[command(flatten)]
-        consent: Consent,
     },
+    /// Ends the protection of a branch.
+    Unprotect {
+        /// Branch name or number.
+        name: String,
+    },
+    /// Deletes a branch with its restore points. It can be brought back for some days. Its descendants are not affected.
+    Delete(DeleteArguments),
+    #[command(flatten)]
+    Deleted(DeletedCommand),
 }
 
 fn path(name: &str) -> String {
@@ -234,14 +245,8 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
             }
             changed
         }
-        BranchCommand::Retention { name, bytes, time } => {
-            let body = json!({ "bytes": bytes, "time": time.map(|time| format!("{}s", time.as_secs())) });
-            let changed = api.call(Method::PUT, &format!("{}/retention", path(&name)), body).await?;
-            match bytes {
-                Some(_) => eprintln!("the retention of branch {name} is set"),
-                None => eprintln!("branch {name} has the default retention"),
-            }
-            changed
+        BranchCommand::Retention { name, limits, consent } => {
+            return retention::run(RetentionArguments::of_branch(name, limits, consent), api).await;
         }
         BranchCommand::Lease { name, lsn, of, time } => {
             let body = json!({ "lsn": lsn.to_string(), "ttl": ttl(Some(time)) });
@@ -249,18 +254,24 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
             eprintln!("branch {} stays readable from {lsn} on until {}", of.branch, short_time(&taken, "expireTime"));
             taken
         }
+        BranchCommand::Protect { name } => {
+            let changed = api.call(Method::PUT, &format!("{}/protection", path(&name)), Value::Null).await?;
+            eprintln!("branch {name} is protected");
+            changed
+        }
+        BranchCommand::Unprotect { name } => {
+            let changed = api.call(Method::DELETE, &format!("{}/protection", path(&name)), Value::Null).await?;
+            eprintln!("branch {name} is no longer protected");
+            changed
+        }
         BranchCommand::Leases(of) => return api.show(&of.path("/leases"), print_leases).await,
         BranchCommand::Release { name, of } => {
             let released = api.call(Method::DELETE, &lease_path(&of, &name), Value::Null).await?;
             eprintln!("lease {name} is released");
             released
         }
-        BranchCommand::Delete { name, consent } => {
-            consent.confirm_at_terminal(&format!("Delete branch {name}? This cannot be undone."))?;
-            let deleted = api.call(Method::DELETE, &path(&name), Value::Null).await?;
-            eprintln!("branch {name} is deleted");
-            deleted
-        }
+        BranchCommand::Delete(arguments) => return deleted::BRANCHES.delete(arguments, api).await,
+        BranchCommand::Deleted(command) => return deleted::BRANCHES.run(command, api).await,
     };
     api.output.finish(&result);
     Ok(())
@@ -271,7 +282,13 @@ fn print_branches(found: &Value) {
         let [number, parent, at] = ["number", "parent", "lsn"].map(|field| cell(&branch[field]));
         let [created, from, expires] =
             ["createTime", "earliestRestoreTime", "expireTime"].map(|field| short_time(branch, field));
-        let end = if branch["state"] == "DELETING" { "(being deleted)".to_owned() } else { expires };
+        let end = if branch["state"] == "DELETING" {
+            "(being deleted)".to_owned()
+        } else if branch["protected"] == true {
+            "(protected)".to_owned()
+        } else {
+            expires
+        };
         vec![number, short_name(branch).to_owned(), parent, at, created, from, end]
     };
     let headings = ["number", "name", "parent", "at", "created", "restorable from", "expires"];

@@ -7,9 +7,10 @@ use axum::http::Method;
 use clap::Subcommand;
 use serde_json::Value;
 
-use super::api::{Api, list, short_name, short_time, text};
-use super::branch::{OfBranch, PointArguments, ttl};
-use super::output::{Consent, cell, table};
+use super::deleted::{DeleteArguments, DeletedCommand, RESTORE_POINTS};
+use super::{OfBranch, PointArguments, ttl};
+use crate::ctl::api::{Api, list, short_name, short_time, text};
+use crate::ctl::output::{cell, table};
 use crate::options::size;
 
 /// The commands of `alluvium ctl restore-point`.
@@ -29,37 +30,29 @@ pub enum RestorePointCommand {
     },
     /// Lists the restore points.
     List,
-    /// Deletes a restore point.
-    Delete {
-        /// Name of the restore point.
-        name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    /// Deletes a restore point. It can be brought back for some days, and keeps its history until then.
+    Delete(DeleteArguments),
+    #[command(flatten)]
+    Deleted(DeletedCommand),
 }
 
 /// Runs one of them.
 pub async fn run(command: RestorePointCommand, api: &Api) -> Result<(), String> {
-    let (result, message) = match command {
+    match command {
         RestorePointCommand::Create { name, of, point, expires_in } => {
             let mut body = point.fields()?;
             body["branch"] = of.branch.into();
             body["ttl"] = ttl(expires_in);
             let path = format!("restorePoints?restorePointId={}", percent_encoded(&name));
             let made = api.call(Method::POST, &path, body).await?;
-            let message = format!("is at {} of branch {}", text(&made, "lsn"), text(&made, "branch"));
-            (made, format!("{name} {message}"))
+            eprintln!("restore point {name} is at {} of branch {}", text(&made, "lsn"), text(&made, "branch"));
+            api.output.finish(&made);
+            Ok(())
         }
-        RestorePointCommand::List => return api.show("restorePoints", print).await,
-        RestorePointCommand::Delete { name, consent } => {
-            consent.confirm_at_terminal(&format!("Delete restore point {name}? Its history may then be removed."))?;
-            let path = format!("restorePoints/{}", percent_encoded(&name));
-            (api.call(Method::DELETE, &path, Value::Null).await?, format!("{name} is deleted"))
-        }
-    };
-    eprintln!("restore point {message}");
-    api.output.finish(&result);
-    Ok(())
+        RestorePointCommand::List => api.show("restorePoints", print).await,
+        RestorePointCommand::Delete(arguments) => RESTORE_POINTS.delete(arguments, api).await,
+        RestorePointCommand::Deleted(command) => RESTORE_POINTS.run(command, api).await,
+    }
 }
 
 fn print(found: &Value) {

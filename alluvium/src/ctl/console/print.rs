@@ -32,9 +32,10 @@ pub fn health(found: &Value) {
 
 pub fn events(found: &Value) {
     let row = |event: &Value| {
-        vec![short_time(event, "time"), cell(&event["severity"]), cell(&event["kind"]), cell(&event["message"])]
+        let fields = ["severity", "kind", "actor", "message"].map(|field| cell(&event[field]));
+        [short_time(event, "time")].into_iter().chain(fields).collect()
     };
-    table(&["time", "severity", "kind", "message"], list(&found["events"]).iter().rev().map(row));
+    table(&["time", "severity", "kind", "actor", "message"], list(&found["events"]).iter().rev().map(row));
 }
 
 pub fn flows(found: &Value) {

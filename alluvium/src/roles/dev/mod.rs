@@ -283,7 +283,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         write_address: Some(shell::reachable(address)),
         ..api
     };
-    crate::options::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
+    crate::options::tokens::report_dev(log.client());
     stores.s3.encryption.publish(log.client(), log.metadata(), "dev", "dev")?;
     let expiring = tokio::spawn(api.storage.clone().keep_expiring());
     let tiers = ClusterTiers {

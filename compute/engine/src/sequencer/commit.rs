@@ -357,7 +357,7 @@ impl Sequencer {
         }
         // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
         // before would give a restore to a time another state than that of the time.
-        let (now_us, last_us) = (self.clock.now_us(), inner.last_commit_time_us);
+        let (now_us, last_us) = (self.clock.now().to_unix_us(), inner.last_commit_time_us);
         let commit_time_us =
             if last_us.saturating_sub(now_us) <= SMOOTHED_STEP_US { now_us.max(last_us) } else { now_us };
         let guard = reclamation::pin();

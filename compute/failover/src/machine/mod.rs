@@ -30,6 +30,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::branch::Branch;
 use crate::election::{Cause, Election, POLL_INTERVAL, outlast_predecessors, wait_for_first_primary};
+use crate::misdated_commits::Guard;
 use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease, warm_up};
 
 /// Pause before a failed role starts again, so that one that keeps failing costs little.
@@ -295,6 +296,8 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             tasks.spawn(warm_up::run(compute.clone(), clients.clone(), self.compute_config(role, branch), database));
             tasks.spawn(history_lease::hold(compute.clone(), clients, self.compute_config(role, branch)));
         }
+        let guard = Guard::new(clients.clone(), config.compute.clock.clone(), branch.id, compute.positions().2);
+        tasks.spawn(guard.run(Arc::downgrade(&compute)));
         if let Some((epoch, lease)) = compute.epoch().zip(config.compute.read_lease) {
             let primary = Primary { epoch, lease, address: self.node.record.borrow().peer_address.clone() };
             let (log, id) = (branch.log.clone(), branch.id);

@@ -1,10 +1,14 @@
 //! Authorization by bearer tokens, of which the server stores only hashes.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use alluvium_cluster::health::actor::Actor;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::Response;
 use sha2::{Digest, Sha256};
 
 use super::error::ErrorBody;
@@ -18,6 +22,24 @@ pub enum Scope {
     Operate,
 }
 
+/// A token that is accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// The SHA-256 of its text.
+    pub hash: [u8; 32],
+    /// Its permissions.
+    pub scope: Scope,
+    /// The name under which events show its holder; may be empty.
+    pub name: String,
+}
+
+impl Token {
+    /// The token of this text, without a name.
+    pub fn unnamed(text: &str, scope: Scope) -> Token {
+        Token { hash: Sha256::digest(text).into(), scope, name: String::new() }
+    }
+}
+
 /// The tokens that are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -25,8 +47,8 @@ pub enum Access {
     Open,
     /// Read-only access without a token.
     Look,
-    /// Only holders of these tokens, each given by the SHA-256 of its text.
-    Tokens(Vec<([u8; 32], Scope)>),
+    /// Only holders of these tokens.
+    Tokens(Vec<Token>),
     /// Tokens that change while the process runs.
     Current(CurrentAccess),
 }
@@ -50,8 +72,8 @@ impl PartialEq for CurrentAccess {
 impl Eq for CurrentAccess {}
 
 impl Access {
-    /// Reads lines of a scope (`read` or `operate`), the SHA-256 of a token in hexadecimal digits, and whatever helps people
-    /// to know whose it is. Empty lines and those that begin with `#` do not count.
+    /// Reads lines of a scope (`read` or `operate`), the SHA-256 of a token in hexadecimal digits, and a name, which events
+    /// show. Empty lines and those that begin with `#` do not count.
     pub fn parse(text: &str) -> Result<Access, String> {
         let mut tokens = Vec::new();
         for (number, line) in text.lines().enumerate().map(|(at, line)| (at + 1, line.trim())) {
@@ -66,9 +88,26 @@ impl Access {
             };
             let hash = words.next().and_then(hash_of_digits);
             let hash = hash.ok_or_else(|| format!("line {number}: the second word is not a SHA-256 in 64 digits"))?;
-            tokens.push((hash, scope));
+            tokens.push(Token { hash, scope, name: words.collect::<Vec<_>>().join(" ") });
         }
         if tokens.is_empty() { Err("the token file has no tokens".to_owned()) } else { Ok(Access::Tokens(tokens)) }
+    }
+
+    /// The sender of a request, for events.
+    pub(super) fn actor(&self, headers: &HeaderMap, peer: IpAddr) -> Actor {
+        let token = match self {
+            Access::Current(current) => return (current.0)().actor(headers, peer),
+            Access::Tokens(tokens) => shown_token(tokens, headers),
+            Access::Open | Access::Look => None,
+        };
+        let peer = peer.to_canonical();
+        // The address comes first, so that a long name cannot displace it.
+        Actor::new(&match token {
+            Some(Token { name, .. }) if !name.is_empty() => format!("{peer} with the token {name}"),
+            Some(Token { scope: Scope::Operate, .. }) => format!("{peer} with an operator token"),
+            Some(Token { scope: Scope::Read, .. }) => format!("{peer} with a read-only token"),
+            None => format!("{peer} without a token"),
+        })
     }
 
     /// Whether the sender of a request may do what needs this scope.
@@ -82,12 +121,7 @@ impl Access {
             }
             Access::Open | Access::Look => return check_sender(headers),
         };
-        let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let given = given.and_then(|value| value.split_once(' ')).filter(|(how, _)| how.eq_ignore_ascii_case("bearer"));
-        // Hashes are compared: how long that takes tells nothing about the token.
-        let hash: Option<[u8; 32]> = given.map(|(_, token)| Sha256::digest(token.trim()).into());
-        let scope = tokens.iter().filter(|(known, _)| Some(*known) == hash).map(|(_, scope)| *scope).max();
-        match scope {
+        match shown_token(tokens, headers).map(|token| token.scope) {
             Some(scope) if scope >= needed => Ok(()),
             Some(_) => Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", "this token is read-only")),
             None => {
@@ -96,6 +130,27 @@ impl Access {
             }
         }
     }
+}
+
+/// The token that a request shows. If the file lists it several times, the entry with the widest scope counts.
+fn shown_token<'a>(tokens: &'a [Token], headers: &HeaderMap) -> Option<&'a Token> {
+    let (how, text) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    if !how.eq_ignore_ascii_case("bearer") {
+        return None;
+    }
+    // Hashes are compared: how long that takes tells nothing about the token.
+    let hash: [u8; 32] = Sha256::digest(text.trim()).into();
+    tokens.iter().filter(|token| token.hash == hash).max_by_key(|token| token.scope)
+}
+
+/// Runs a request as its caller, whom the events of that request then name.
+pub(crate) async fn as_caller(State(access): State<Access>, request: Request, next: Next) -> Response {
+    let actor = match request.extensions().get::<ConnectInfo<SocketAddr>>() {
+        Some(ConnectInfo(peer)) => access.actor(request.headers(), peer.ip()),
+        // `alluvium ctl --log` serves its requests within its own process.
+        None => Actor::process(),
+    };
+    actor.scope(next.run(request)).await
 }
 
 /// Refuses what pages of other sites make a browser on this machine send: their origin is another one, or the name by which

@@ -2,8 +2,11 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use alluvium_cluster::{BranchStatus, NodeState, Source};
+use alluvium_cluster::branches::deleted::Kind;
+use alluvium_cluster::health::actor;
+use alluvium_cluster::{BranchStatus, Expiry, NodeState, Source};
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
@@ -127,17 +130,17 @@ fn connection_string(address: &str, branch: &str) -> String {
     format!("{server}?options={}", percent_encoded(&branch_option(branch)))
 }
 
-impl Admin {
-    /// The time that the fields `expireTime` and `ttl` name, in microseconds since 1970 UTC.
-    pub(super) fn expiry(&self, expire_time: Option<&str>, ttl: Option<&str>) -> Result<Option<u64>, ErrorBody> {
-        match (expire_time, ttl) {
-            (None, None) => Ok(None),
-            (Some(time), None) => microseconds("expireTime", time).map(Some),
-            (None, Some(ttl)) => Ok(Some(self.storage.now_us() + seconds("ttl", ttl)? * 1_000_000)),
-            (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl are mutually exclusive")),
-        }
+/// The end that the fields `expireTime` and `ttl` name.
+pub(super) fn expiry(expire_time: Option<&str>, ttl: Option<&str>) -> Result<Expiry, ErrorBody> {
+    match (expire_time, ttl) {
+        (None, None) => Ok(Expiry::Never),
+        (Some(time), None) => microseconds("expireTime", time).map(Expiry::At),
+        (None, Some(ttl)) => Ok(Expiry::After(Duration::from_secs(seconds("ttl", ttl)?))),
+        (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl are mutually exclusive")),
     }
+}
 
+impl Admin {
     async fn client_address(&self) -> Option<String> {
         if self.write_address.is_some() {
             return self.write_address.clone();
@@ -225,9 +228,9 @@ pub(super) async fn create_branch(
     let name = query.branch_id.ok_or_else(|| ErrorBody::invalid("branchId is missing"))?;
     let given: Branch = body(&bytes)?;
     let point = point(given.lsn.as_deref(), given.time.as_deref())?;
-    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
+    let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
     let source = source(given.parent, MAIN, point, given.restore_point)?;
-    admin.answer_branch(&admin.storage.create(&name, &source, expires_us).await?).await
+    admin.answer_branch(&admin.storage.create(&name, &source, expires).await?).await
 }
 
 /// Sets the time at which a branch is deleted. Without `expireTime` and `ttl`, it never expires.
@@ -247,8 +250,8 @@ pub(super) async fn update_branch(
     if [&given.parent, &given.lsn, &given.time, &given.restore_point].iter().any(|field| field.is_some()) {
         return Err(ErrorBody::invalid("only expireTime and ttl can be changed"));
     }
-    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
-    admin.answer_branch(&admin.storage.set_expiry(&branch, expires_us).await?).await
+    let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
+    admin.answer_branch(&admin.storage.set_expiry(&branch, expires).await?).await
 }
 
 /// Restores a branch in place. It keeps its name, address and instances, and its sessions end. Its former state is kept as another
@@ -277,7 +280,8 @@ pub(super) async fn restore_branch(
     }
     // A task of its own: a caller that disconnects must not stop the restore between its steps.
     let storage = admin.storage.clone();
-    let restoring = tokio::spawn(async move { storage.restore(&name, &source, given.save_as.as_deref()).await });
+    let restoring =
+        tokio::spawn(actor::carry(async move { storage.restore(&name, &source, given.save_as.as_deref()).await }));
     let failed = |_| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the restore has ended abnormally");
     let (branch, saved) = restoring.await.map_err(failed)??;
     let address = admin.client_address().await;
@@ -285,9 +289,11 @@ pub(super) async fn restore_branch(
     Ok(json(&Restored { branch, saved: admin.show_branch(&saved, address.as_deref()).await }))
 }
 
-/// Deletes a branch and its restore points permanently. Its descendants keep the history that they have inherited.
+/// Deletes a branch and its restore points. They can be brought back until they are purged. Its descendants keep the history that they
+/// have inherited.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}",
-    params(("cluster" = String, Path), ("branch" = String, Path)),
+    params(("cluster" = String, Path), ("branch" = String, Path),
+        ("purge" = Option<bool>, Query, description = "Delete it permanently")),
     responses((status = 200), openapi::Failures))]
 pub(super) async fn delete_branch(
     State(admin): State<Arc<Admin>>,
@@ -296,7 +302,35 @@ pub(super) async fn delete_branch(
     headers: HeaderMap,
 ) -> Result<Response, ErrorBody> {
     admin.check(&headers, Scope::Operate, &cluster)?;
+    admin.delete(Kind::Branch, &branch, query.as_deref()).await
+}
+
+/// Protects a branch against deletion, expiry and restore in place. Its expiry time is removed.
+#[utoipa::path(put, path = "/v1/clusters/{cluster}/branches/{branch}/protection",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    responses((status = 200, body = Branch), openapi::Failures))]
+pub(super) async fn protect_branch(
+    State(admin): State<Arc<Admin>>,
+    Path((cluster, branch)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
     Query::parse_immediate(query.as_deref(), &[])?;
-    admin.storage.delete(&branch).await?;
-    Ok(json(&serde_json::Map::new()))
+    admin.answer_branch(&admin.storage.protect(&branch, true).await?).await
+}
+
+/// Ends the protection of a branch.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}/protection",
+    params(("cluster" = String, Path), ("branch" = String, Path)),
+    responses((status = 200, body = Branch), openapi::Failures))]
+pub(super) async fn unprotect_branch(
+    State(admin): State<Arc<Admin>>,
+    Path((cluster, branch)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    admin.answer_branch(&admin.storage.protect(&branch, false).await?).await
 }

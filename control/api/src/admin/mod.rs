@@ -6,6 +6,7 @@
 mod access;
 mod backups;
 mod branches;
+mod deleted;
 mod error;
 mod memory;
 mod openapi;
@@ -23,7 +24,8 @@ mod write_stop;
 
 use std::sync::Arc;
 
-pub use access::{Access, CurrentAccess, Scope};
+pub(crate) use access::as_caller;
+pub use access::{Access, CurrentAccess, Scope, Token};
 use alluvium_cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use axum::Router;
 use axum::body::Bytes;
@@ -89,6 +91,13 @@ pub fn router(admin: Admin) -> Router {
         )
         .route("/v1/clusters/{cluster}/branches/{branch}/commits/{time}", get(branches::get_commit))
         .route("/v1/clusters/{cluster}/branches/{branch}/retention", put(retention::set_retention))
+        .route(
+            "/v1/clusters/{cluster}/branches/{branch}/protection",
+            put(branches::protect_branch).delete(branches::unprotect_branch),
+        )
+        .route("/v1/clusters/{cluster}/retention", get(retention::get_policy).patch(retention::change_policy))
+        .route("/v1/clusters/{cluster}/deleted/{collection}", get(deleted::list_deleted))
+        .route("/v1/clusters/{cluster}/deleted/{collection}/{id}", post(deleted::undelete).delete(deleted::purge))
         .route("/v1/clusters/{cluster}/branches/{branch}/leases", get(retention::list_leases))
         .route(
             "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
@@ -113,6 +122,7 @@ pub fn router(admin: Admin) -> Router {
         .route("/v1/operations/{operation}", get(get_operation))
         .merge(backups::routes())
         .route_layer(axum::middleware::from_fn_with_state(admin.clone(), write_stop::unless_stopped))
+        .layer(axum::middleware::from_fn_with_state(admin.access.clone(), as_caller))
         .layer(axum::middleware::map_response(in_json))
         .with_state(admin)
 }

@@ -11,6 +11,7 @@ use super::{Answer, Scope, Shared, json, openapi};
 
 /// A running process.
 #[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct RunningProcess {
     /// `log`, `pages`, `compactor`, `cache`, `compute`, `control` or `dev`.
     tier: String,
@@ -22,6 +23,8 @@ pub(super) struct RunningProcess {
     protocol: String,
     /// Fingerprints of the cluster tokens that the process accepts. It sends the first.
     tokens: Vec<String>,
+    /// The seconds by which its clock is ahead of the log's, or behind if negative. A difference of up to five is shown as 0.
+    clock_offset_seconds: i64,
 }
 
 /// All running processes.
@@ -36,8 +39,9 @@ pub(super) struct RunningProcesses {
 pub(super) async fn list_processes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     let shown = |found| {
-        let alluvium_cluster::health::processes::Process { tier, name, version, protocol, tokens } = found;
-        RunningProcess { tier, name, version, protocol, tokens }
+        let alluvium_cluster::health::processes::Process { tier, name, version, protocol, tokens, clock_offset_s } =
+            found;
+        RunningProcess { tier, name, version, protocol, tokens, clock_offset_seconds: clock_offset_s }
     };
     Ok(json(&RunningProcesses { processes: admin.storage.processes().await?.into_iter().map(shown).collect() }))
 }

@@ -15,6 +15,7 @@ pub(super) struct Query {
     pub(super) node: Option<String>,
     pub(super) branch_id: Option<String>,
     pub(super) restore_point_id: Option<String>,
+    pub(super) purge: bool,
 }
 
 /// The common query parameters, for the OpenAPI document.
@@ -52,6 +53,9 @@ impl Query {
                 "updateMask" if also.contains(&name) => query.update_mask = Some(value),
                 "branchId" if also.contains(&name) => query.branch_id = Some(value),
                 "restorePointId" if also.contains(&name) => query.restore_point_id = Some(value),
+                "purge" if also.contains(&name) => {
+                    query.purge = value.parse().map_err(|_| ErrorBody::invalid("purge must be true or false"))?;
+                }
                 "node" if also.contains(&name) => query.node = Some(value),
                 _ => return Err(ErrorBody::invalid(format!("this request has no parameter {name:?}"))),
             }
@@ -59,10 +63,11 @@ impl Query {
         Ok(query)
     }
 
-    /// The same for a change that is no operation, and so has none of [`Common`].
+    /// The same for a change that is no operation, and so has none of [`Common`], unless `also` names `validateOnly`.
     pub(super) fn parse_immediate(text: Option<&str>, also: &[&str]) -> Result<Query, ErrorBody> {
         let query = Query::parse(text, also)?;
-        if query.etag.is_some() || query.request_id.is_some() || query.validate_only {
+        let validates = query.validate_only && !also.contains(&"validateOnly");
+        if query.etag.is_some() || query.request_id.is_some() || validates {
             return Err(ErrorBody::invalid("etag, requestId and validateOnly apply only to changes of instances"));
         }
         Ok(query)

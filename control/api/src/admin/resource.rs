@@ -60,7 +60,7 @@ impl PageServer {
 }
 
 /// The history that a branch keeps. History is removed only when it exceeds both limits. A request has both fields, or neither
-/// for the page servers' default.
+/// for the retention of the database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Retention {
@@ -109,13 +109,15 @@ pub struct Branch {
     /// Output. The earliest time to which the branch can be restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earliest_restore_time: Option<String>,
-    /// Output. The branch's own retention; absent if the page servers' default applies.
+    /// Output. The branch's own retention; absent if that of the database applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
     /// Output. The name that the branch had until a restore in place saved it. Restoring the branch of that name to the current state of
     /// this one undoes the restore, and lets replication slots, subscriptions and jobs go on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_name: Option<String>,
+    /// Output. Whether the branch is protected against deletion, expiry and restore in place.
+    pub protected: bool,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,
@@ -136,7 +138,8 @@ impl Branch {
             parent: found.parent.as_ref().map(|(parent, _)| parent.clone()),
             lsn: found.parent.as_ref().map(|(_, lsn)| lsn.to_string()),
             commit_time: found.commit_us.map(time),
-            expire_time: found.expires_us.map(time),
+            expire_time: found.expires.map(|at| time(at.to_unix_us())),
+            protected: found.is_protected,
             retention: found.retention.map(Retention::of),
             create_time: if found.created_us == 0 { String::new() } else { time(found.created_us) },
             state: if found.deleting { "DELETING" } else { "READY" }.to_owned(),

@@ -1,13 +1,14 @@
 //! Restore points over HTTP.
 
 use alluvium_cluster::BranchStatus;
+use alluvium_cluster::branches::deleted::Kind;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::branches::{MAIN, body, point};
+use super::branches::{MAIN, body, expiry, point};
 use super::error::ErrorBody;
 use super::query::Query;
 use super::resource::time;
@@ -53,7 +54,7 @@ impl RestorePoint {
             branch: branches.iter().find(|branch| branch.number == found.branch).map(|branch| branch.name.clone()),
             lsn: Some(found.position().to_string()),
             time: found.time_us.map(time),
-            expire_time: found.expires_us.map(time),
+            expire_time: found.expires.map(|at| time(at.to_unix_us())),
             ttl: None,
             create_time: time(found.created_us),
         }
@@ -90,15 +91,16 @@ pub(super) async fn create_restore_point(
     let name = query.restore_point_id.ok_or_else(|| ErrorBody::invalid("restorePointId is missing"))?;
     let given: RestorePoint = body(&bytes)?;
     let at = (given.branch.as_deref().unwrap_or(MAIN), point(given.lsn.as_deref(), given.time.as_deref())?);
-    let expires_us = admin.expiry(given.expire_time.as_deref(), given.ttl.as_deref())?;
-    let made = admin.storage.create_restore_point(&name, at, expires_us).await?;
+    let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
+    let made = admin.storage.create_restore_point(&name, at, expires).await?;
     let (branches, _) = admin.storage.load().await?;
     Ok(json(&RestorePoint::of(&cluster, &made, &branches)))
 }
 
-/// Deletes a restore point.
+/// Deletes a restore point. It can be brought back, and keeps its history, until it is purged.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/restorePoints/{restorePoint}",
-    params(("cluster" = String, Path), ("restorePoint" = String, Path)),
+    params(("cluster" = String, Path), ("restorePoint" = String, Path),
+        ("purge" = Option<bool>, Query, description = "Delete it permanently")),
     responses((status = 200), openapi::Failures))]
 pub(super) async fn delete_restore_point(
     State(admin): Shared,
@@ -107,7 +109,5 @@ pub(super) async fn delete_restore_point(
     headers: HeaderMap,
 ) -> Answer {
     admin.check(&headers, Scope::Operate, &cluster)?;
-    Query::parse_immediate(query.as_deref(), &[])?;
-    admin.storage.delete_restore_point(&name).await?;
-    Ok(json(&serde_json::Map::new()))
+    admin.delete(Kind::RestorePoint, &name, query.as_deref()).await
 }

@@ -23,6 +23,8 @@ fn tokens_are_known_by_their_hashes() {
     assert_eq!(code("Bearer look", Scope::Read), Ok(()));
     assert_eq!(code("bearer work", Scope::Operate), Ok(()));
     assert_eq!(code("Bearer look", Scope::Operate), Err(403));
+    let actor = access.actor(&headers(header::AUTHORIZATION, "Bearer work"), [10, 0, 0, 7].into());
+    assert_eq!(actor.to_string(), "10.0.0.7 with the token somebody");
     for wrong in ["Bearer other", "Basic work", "work", ""] {
         assert_eq!(code(wrong, Scope::Read), Err(401), "{wrong:?}");
     }
@@ -68,7 +70,7 @@ fn the_document_names_every_route() {
     let document = serde_json::to_value(document()).expect("it is JSON");
     let paths = document["paths"].as_object().expect("paths");
     let found: usize = paths.values().map(|verbs| verbs.as_object().map_or(0, |verbs| verbs.len())).sum();
-    assert_eq!(found, 72);
+    assert_eq!(found, 79);
     let scaling = &paths["/v1/clusters/{cluster}/instances/{instance}"]["patch"];
     assert!(scaling["parameters"].to_string().contains("updateMask"), "{scaling}");
 }

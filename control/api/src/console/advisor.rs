@@ -8,7 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::{RefusalKind, Source};
+use alluvium_cluster::branches::deleted::Kind;
+use alluvium_cluster::health::actor;
+use alluvium_cluster::{BranchStatus, Refusal, RefusalKind, Source};
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
@@ -245,13 +247,13 @@ impl Console {
         asked: &Question,
         caller: &mut oneshot::Sender<Result<IndexVerification, ErrorBody>>,
     ) -> Result<IndexVerification, ErrorBody> {
-        let lease = || Some(self.storage.now_us() + LEASE_US);
-        self.storage.create(trial, &Source::Branch(branch, BranchPoint::Now), lease()).await?;
+        let expires = self.storage.end_of(Duration::from_micros(LEASE_US)).await?;
+        self.storage.create(trial, &Source::Branch(branch, BranchPoint::Now), Some(expires)).await?;
         let renewing = async {
             loop {
                 tokio::time::sleep(RENEW_EVERY).await;
                 // A failure is tried again. If the branch expires meanwhile, the verification fails.
-                _ = self.storage.set_expiry(trial, lease()).await;
+                _ = self.renew_trial(trial).await;
             }
         };
         tokio::select! {
@@ -261,14 +263,22 @@ impl Console {
         }
     }
 
+    /// Lets a temporary branch expire one lease from now.
+    async fn renew_trial(&self, trial: &str) -> Result<BranchStatus, Refusal> {
+        let expires = self.storage.end_of(Duration::from_micros(LEASE_US)).await?;
+        self.storage.set_expiry(trial, Some(expires)).await
+    }
+
     /// Gives an expiry time to the temporary branches that a process has left between their creation and their first one.
     /// False if that must be tried again.
     pub(super) async fn expire_trials(&self) -> bool {
         let Ok((branches, _)) = self.storage.load().await else { return false };
-        for branch in branches.iter().filter(|branch| branch.expires_us.is_none() && !branch.deleting) {
+        for branch in
+            branches.iter().filter(|branch| branch.expires.is_none() && !branch.is_protected && !branch.deleting)
+        {
             let asked_us = branch.name.strip_prefix(TRIAL_PREFIX).and_then(|time| time.parse::<u64>().ok());
             if asked_us.is_some_and(|asked_us| asked_us.abs_diff(branch.created_us) < LEASE_US)
-                && self.storage.set_expiry(&branch.name, Some(self.storage.now_us() + LEASE_US)).await.is_err()
+                && self.renew_trial(&branch.name).await.is_err()
             {
                 return false;
             }
@@ -321,20 +331,24 @@ pub(super) async fn verify_indexes(
     let permit = console.advisor.verifications.clone().try_acquire_owned();
     let permit = permit.map_err(|_| busy("another verification is running"))?;
     let (database, trial) =
-        (database.as_deref().unwrap_or("postgres"), format!("{TRIAL_PREFIX}{}", console.storage.now_us()));
+        (database.as_deref().unwrap_or("postgres"), format!("{TRIAL_PREFIX}{}", console.storage.now().to_unix_us()));
     let (workloads, _) = console.workloads(&branch, database).await?;
     let asked = question(&trial, database, AdvisorQuestion::Verify { workloads, ids });
     let (mut caller, verified) = oneshot::channel();
-    tokio::spawn(async move {
+    tokio::spawn(actor::carry(async move {
         let verified = console.verify_on((branch, &trial), &asked, &mut caller).await;
         // After any other failure it expires.
-        let deleted =
-            console.storage.delete(&trial).await.err().filter(|refusal| refusal.kind != RefusalKind::NotFound);
+        let deleted = console
+            .storage
+            .delete_and_purge(Kind::Branch, &trial)
+            .await
+            .err()
+            .filter(|refusal| refusal.kind != RefusalKind::NotFound);
         drop(permit);
         let undeleted =
             |refusal| unavailable(format!("branch {trial} could not be deleted, and will expire: {refusal}"));
         _ = caller.send(verified.and_then(|verified| deleted.map(undeleted).map_or(Ok(verified), Err)));
-    });
+    }));
     let ended =
         |_| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the verification has ended abnormally");
     Ok(json(&verified.await.map_err(ended)??))

@@ -24,6 +24,8 @@ pub(super) struct Event {
     subject: String,
     /// A description.
     message: String,
+    /// The cause: the address and token of a caller of this API, or a process, with the policy that it followed in parentheses.
+    actor: String,
 }
 
 /// Events, the newest first.
@@ -52,6 +54,7 @@ pub(super) async fn list_events(
         kind: event.kind,
         subject: event.subject,
         message: event.message,
+        actor: event.actor.to_string(),
     });
     Ok(json(&Events { events: events.collect() }))
 }

@@ -52,7 +52,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::OpenApi;
 
-use crate::admin::{Access, Admin, ErrorBody, Scope, in_json};
+use crate::admin::{Access, Admin, ErrorBody, Scope, as_caller, in_json};
 
 /// Interval of the monitor's rounds.
 const MONITOR_EVERY: Duration = Duration::from_secs(2);
@@ -171,6 +171,7 @@ impl Console {
             .route(&branch("insights"), get(insights::get_insights))
             .route(&branch("charts"), get(charts::list_charts))
             .route(&branch("sql"), post(sql::run_sql))
+            .layer(axum::middleware::from_fn_with_state(self.access.clone(), as_caller))
             .layer(axum::middleware::map_response(in_json))
             .with_state(self.clone())
     }

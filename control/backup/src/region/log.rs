@@ -111,7 +111,7 @@ impl Pieces {
 
     /// The time since `time_us`, which is in microseconds since 1970 UTC.
     pub(super) fn age_of(&self, time_us: u64) -> Duration {
-        Duration::from_micros(self.clock.now_us().saturating_sub(time_us))
+        Duration::from_micros(self.clock.now().to_unix_us().saturating_sub(time_us))
     }
 
     /// The piece that holds `position`, which lies before the stream's end. `next`: a piece starts here.

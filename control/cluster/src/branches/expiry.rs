@@ -1,4 +1,4 @@
-//! Branches and restore points that expire.
+//! Branches and restore points that expire. They are deleted as by a user, so they can be [brought back](super::deleted).
 //!
 //! Expiry replaces a branch's time with [`EXPIRED`], then looks for restore points. The creator of a restore point writes it, then
 //! reads the time. One of them always sees the other. The mark is set by compare-and-swap and never taken back, so a change of the
@@ -9,11 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_logstore::time::{TwoClocks, WallTime};
+use alluvium_pageserver::cluster::branches::refuse_protected;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
+use tokio::time::Instant;
 
 use crate::branches::restore_points::cancel_point_expiries;
+use crate::health::actor::Actor;
 use crate::health::events::Event;
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::metadata::{change, decode, encode};
@@ -21,29 +24,40 @@ use crate::storage::{BranchStatus, Storage, live};
 
 const EXPIRY: &str = "branches/expiry/";
 /// The time of a branch whose deletion has been decided.
-const EXPIRED: u64 = 0;
+const EXPIRED: WallTime = WallTime::from_unix_us(0);
 /// Interval at which expired branches and restore points are deleted.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);
+/// Interval at which deleted ones are purged. It is longer, because each round reads the records of all branches.
+const PURGE_EVERY: Duration = Duration::from_secs(60);
+
+/// An end that a user asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// There is no end.
+    Never,
+    /// A time, in microseconds since 1970 UTC.
+    At(u64),
+    /// A period that begins now.
+    After(Duration),
+}
 
 fn key(branch: BranchId) -> String {
     format!("{EXPIRY}{branch}")
 }
 
-/// Makes the branches and restore points permanent that would expire up to `until_us`. For the state that a restore begins with.
-pub async fn cancel_expiries(
-    metadata: &dyn MetadataClient,
-    directory: &Directory,
-    until_us: u64,
-) -> Result<(), Refusal> {
+/// Makes the branches and restore points permanent that would expire up to `until`. For the state that a restore begins with.
+pub async fn cancel_expiries(metadata: &dyn MetadataClient, until: WallTime) -> Result<(), Refusal> {
+    // A clock that is ahead keeps more. With one that is behind, they expire and can still be brought back.
+    let is_later = |expires: &WallTime| expires.trusting_clocks() > until.trusting_clocks();
     for (key, _) in metadata.list(EXPIRY).await? {
-        change(metadata, &key, |found: Option<u64>| found.filter(|expires_us| *expires_us > until_us)).await?;
+        change(metadata, &key, |found: Option<WallTime>| found.filter(is_later)).await?;
     }
-    cancel_point_expiries(metadata, directory, until_us).await
+    cancel_point_expiries(metadata, is_later).await
 }
 
 impl Storage {
-    /// The times at which branches are deleted, in microseconds since 1970 UTC.
-    pub(crate) async fn expiries(&self) -> Result<BTreeMap<BranchId, u64>, Refusal> {
+    /// The times at which branches are deleted.
+    pub(crate) async fn expiries(&self) -> Result<BTreeMap<BranchId, WallTime>, Refusal> {
         let mut expiries = BTreeMap::new();
         for (key, value) in self.metadata.list(EXPIRY).await? {
             if let Ok(number) = key.trim_start_matches(EXPIRY).parse() {
@@ -53,10 +67,26 @@ impl Storage {
         Ok(expiries)
     }
 
-    pub(crate) fn check_expiry(&self, expires_us: Option<u64>) -> Result<(), Refusal> {
-        match expires_us.is_some_and(|expires_us| expires_us <= self.now_us()) {
-            true => Err(Refusal::new(RefusalKind::InvalidArgument, "the expiry time has already passed")),
-            false => Ok(()),
+    /// The end of a period that begins now. A clock that is behind does not shorten it.
+    pub async fn end_of(&self, period: Duration) -> Result<WallTime, Refusal> {
+        Ok(self.clocks().await?.stamp().after(period))
+    }
+
+    /// The time of an end; none if there is no end.
+    pub async fn time_of(&self, expiry: Expiry) -> Result<Option<WallTime>, Refusal> {
+        Ok(match expiry {
+            Expiry::Never => None,
+            Expiry::At(time_us) => Some(WallTime::from_unix_us(time_us)),
+            Expiry::After(period) => Some(self.end_of(period).await?),
+        })
+    }
+
+    pub(crate) async fn check_expiry(&self, expires: Option<WallTime>) -> Result<(), Refusal> {
+        match expires {
+            Some(expires) if self.clocks().await?.have_reached(expires) => {
+                Err(Refusal::new(RefusalKind::InvalidArgument, "the expiry time has already passed"))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -64,7 +94,7 @@ impl Storage {
     pub(crate) async fn refuse_expired(&self, branch: BranchId) -> Result<(), Refusal> {
         let key = key(branch);
         let is_marked = match self.metadata.get(&key).await? {
-            Some(found) => decode::<u64>(&key, &found)? == EXPIRED,
+            Some(found) => decode::<WallTime>(&key, &found)? == EXPIRED,
             None => false,
         };
         // In this order: the mark is removed only after the branch.
@@ -75,82 +105,112 @@ impl Storage {
     }
 
     /// Changes the time of a branch, unless it is too late for that.
-    pub(crate) async fn store_expiry(&self, branch: BranchId, expires_us: Option<u64>) -> Result<(), Refusal> {
-        let unless_marked = |found: Option<u64>| if found == Some(EXPIRED) { found } else { expires_us };
+    pub(crate) async fn store_expiry(&self, branch: BranchId, expires: Option<WallTime>) -> Result<(), Refusal> {
+        let unless_marked = |found: Option<WallTime>| if found == Some(EXPIRED) { found } else { expires };
         change(&*self.metadata, &key(branch), unless_marked).await?;
         self.refuse_expired(branch).await
     }
 
     /// Removes the time of a branch that has been deleted.
     pub(crate) async fn forget_expiry(&self, branch: BranchId) -> Result<(), Refusal> {
-        change::<u64>(&*self.metadata, &key(branch), |_| None).await
+        change::<WallTime>(&*self.metadata, &key(branch), |_| None).await
     }
 
-    /// Sets the time at which a branch is deleted, in microseconds since 1970 UTC; none: never.
-    pub async fn set_expiry(&self, name: &str, expires_us: Option<u64>) -> Result<BranchStatus, Refusal> {
-        self.check_expiry(expires_us)?;
+    /// Sets the time at which a branch is deleted; none: never.
+    pub async fn set_expiry(&self, name: &str, expires: Option<WallTime>) -> Result<BranchStatus, Refusal> {
+        self.check_expiry(expires).await?;
         let found = self.directory.load().await?;
         let record = live(&found, name)?;
-        if expires_us.is_some() && (record.name == MAIN_NAME || record.parent.is_none()) {
-            let message = format!("branch {:?} cannot be deleted, so it cannot expire", record.name);
-            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+        if expires.is_some() {
+            if record.name == MAIN_NAME || record.parent.is_none() {
+                let message = format!("branch {:?} cannot be deleted, so it cannot expire", record.name);
+                return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
+            }
+            refuse_protected(record, "given an expiry time")?;
         }
-        self.store_expiry(record.branch, expires_us).await?;
+        self.store_expiry(record.branch, expires).await?;
         self.branch(name).await
     }
 
-    /// Deletes branches and restore points when they expire, without end.
+    /// Deletes branches and restore points when they expire, and purges deleted ones when the policy allows it, without end.
     pub async fn keep_expiring(self: Arc<Self>) {
+        let mut next_purge = Instant::now();
         loop {
             tokio::time::sleep(EXPIRE_EVERY).await;
             if let Err(error) = self.expire().await {
                 tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
+            } else if Instant::now() >= next_purge {
+                next_purge = Instant::now() + PURGE_EVERY;
+                if let Err(error) = self.purge_due().await {
+                    tracing::warn!(%error, "cannot purge deleted branches and restore points; retrying");
+                }
             }
         }
     }
 
-    /// Deletes the branches and restore points whose time has passed. A branch stays while it has descendants, an instance or a
-    /// restore point.
+    /// Deletes the branches and restore points whose time has passed by two clocks. A branch stays while it has descendants, an
+    /// instance or a restore point.
     pub async fn expire(&self) -> Result<(), Refusal> {
-        let now_us = self.now_us();
-        self.expire_restore_points(now_us).await?;
+        let points = self.restore_points().await?;
+        let expiries = self.expiries().await?;
+        let own = self.clock.alone();
+        let mut times = expiries.values().copied().chain(points.iter().filter_map(|point| point.expires));
+        // The log's clock is asked for only when something may be due.
+        if !times.any(|time| own.have_reached(time)) {
+            return Ok(());
+        }
+        let clocks = self.clocks().await?;
+        for point in points.iter().filter(|point| point.expires.is_some_and(|time| clocks.have_reached(time))) {
+            self.trash_restore_point(point, clocks, false).await?;
+            let event =
+                Event::info("restore_point.expired", &point.name, format!("restore point {} has expired", point.name));
+            self.record(event.by(Actor::policy("expiry"))).await;
+        }
         // Descendants have higher numbers, and go first.
-        for (branch, _) in self.expiries().await?.into_iter().rev().filter(|(_, expires_us)| *expires_us <= now_us) {
-            if self.is_needed(branch).await? || !self.mark_expired(branch, now_us).await? {
-                continue;
-            }
-            // A restore point that was made before the mark counts.
-            if self.is_needed(branch).await? {
-                continue;
-            }
-            match self.remove(&branch.to_string()).await {
-                Ok(name) => {
-                    self.record(Event::info("branch.expired", &name, format!("branch {name} has expired"))).await
-                }
-                Err(error) if error.kind == RefusalKind::NotFound => self.forget_expiry(branch).await?,
-                Err(error) if error.kind == RefusalKind::FailedPrecondition => {}
-                Err(error) => return Err(error),
-            }
+        for (branch, _) in expiries.into_iter().rev().filter(|(_, time)| clocks.have_reached(*time)) {
+            self.expire_branch(branch, clocks).await?;
         }
         Ok(())
     }
 
-    /// Whether a branch has a descendant, a restore point or an instance. False if it is gone: an interrupted deletion can leave points.
+    async fn expire_branch(&self, branch: BranchId, clocks: TwoClocks) -> Result<(), Refusal> {
+        if self.is_needed(branch).await? || !self.mark_expired(branch, clocks).await? {
+            return Ok(());
+        }
+        // A restore point that was made before the mark counts.
+        if self.is_needed(branch).await? {
+            return Ok(());
+        }
+        match self.trash_branch(&branch.to_string()).await {
+            Ok(name) => {
+                let event = Event::info("branch.expired", &name, format!("branch {name} has expired"));
+                self.record(event.by(Actor::policy("expiry"))).await;
+                Ok(())
+            }
+            Err(error) if error.kind == RefusalKind::NotFound => self.forget_expiry(branch).await,
+            Err(error) if error.kind == RefusalKind::FailedPrecondition => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether a branch is protected, or has a live descendant, a restore point or an instance. False if it is gone: an interrupted
+    /// deletion can leave points.
     async fn is_needed(&self, branch: BranchId) -> Result<bool, Refusal> {
         let found = self.directory.load().await?;
         let Ok(record) = live(&found, &branch.to_string()) else { return Ok(false) };
-        Ok(!found.descendants(branch).is_empty()
+        Ok(record.is_protected
+            || found.descendants(branch).iter().any(|descendant| found.branches[descendant].is_live())
             || self.restore_points().await?.iter().any(|point| point.branch == branch.0)
             || !self.instances_of(record).await?.is_empty())
     }
 
     /// Decides the deletion of a branch. False if its time has been changed meanwhile.
-    async fn mark_expired(&self, branch: BranchId, now_us: u64) -> Result<bool, Refusal> {
+    async fn mark_expired(&self, branch: BranchId, clocks: TwoClocks) -> Result<bool, Refusal> {
         let key = key(branch);
         let Some(found) = self.metadata.get(&key).await? else { return Ok(false) };
-        match decode::<u64>(&key, &found)? {
+        match decode::<WallTime>(&key, &found)? {
             EXPIRED => Ok(true),
-            expires_us if expires_us > now_us => Ok(false),
+            expires if !clocks.have_reached(expires) => Ok(false),
             _ => {
                 let marked = self.metadata.compare_and_swap(&key, Some(found.version), Some(encode(&EXPIRED))).await?;
                 Ok(matches!(marked, SwapOutcome::Swapped { .. }))

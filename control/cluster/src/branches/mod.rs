@@ -1,9 +1,12 @@
-//! Branches: restores, retention, expiry and the space that they take.
+//! Branches: restores, retention, expiry, deletions that can be undone, and the space that they take.
 
+pub mod deleted;
 pub(crate) mod expiry;
+pub(crate) mod leases;
+pub mod policy;
 pub mod replication_slots;
 pub(crate) mod restore;
 pub(crate) mod restore_points;
-pub(crate) mod retention;
+pub(crate) mod restored;
 pub(crate) mod undo;
 pub mod usage;

@@ -8,6 +8,7 @@
 //! and may have cleared the expiry of the branch that was to be restored. A restore that undoes another one makes no new branch for the name
 //! (`undo.rs`).
 
+use alluvium_pageserver::cluster::branches::refuse_protected;
 use alluvium_pageserver::cluster::directory::DirectoryError;
 use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_storage::{Epoch, Lsn};
@@ -29,6 +30,7 @@ impl Storage {
     ) -> Result<(BranchStatus, BranchStatus), Refusal> {
         let found = self.directory.load().await?;
         let old = live(&found, name)?;
+        refuse_protected(old, "restored in place")?;
         let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);
         let returning = self.returning(&found, old, source).await?;
         let new = match returning {

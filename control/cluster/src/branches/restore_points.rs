@@ -1,10 +1,11 @@
 //! Restore points: named LSNs of a branch. A lease keeps the branch's history from each of them on, whatever the retention is.
 //!
-//! The record is written before the lease and removed after it, so no lease exists that operators cannot see.
+//! The lease has no end, and stays while the point is [deleted](super::deleted) and can be brought back. A record is written before
+//! the lease and removed after it, so no lease exists that operators cannot see.
 
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::LeaseRecord;
 use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ const POINTS: &str = "branches/points/";
 pub(crate) const LEASE_PREFIX: &str = "point:";
 /// As in PostgreSQL.
 const MAX_NAME_BYTES: usize = 63;
-/// Restore points of a cluster.
+/// Restore points of a cluster, with the deleted ones that have not been purged.
 const MAX_POINTS: usize = 1000;
 
 /// A restore point. Times are in microseconds since 1970 UTC.
@@ -35,7 +36,8 @@ pub struct RestorePoint {
     /// The time of its creation.
     pub created_us: u64,
     /// The time at which it is deleted; none: never.
-    pub expires_us: Option<u64>,
+    #[serde(rename = "expires_us")]
+    pub expires: Option<WallTime>,
 }
 
 impl RestorePoint {
@@ -43,28 +45,39 @@ impl RestorePoint {
     pub fn position(&self) -> Lsn {
         Lsn(self.lsn)
     }
+
+    /// The name of its lease. It has the LSN in it, because a deleted point keeps its lease and gives up its name.
+    fn lease_name(&self) -> String {
+        format!("{LEASE_PREFIX}{}:{}", self.name, self.lsn)
+    }
+
+    /// The same point under another name, without an expiry time.
+    pub(crate) fn renewed_as(&self, name: &str) -> RestorePoint {
+        RestorePoint { name: name.to_owned(), expires: None, ..self.clone() }
+    }
+
+    /// Whether two records have one lease.
+    fn shares_lease_with(&self, other: &RestorePoint) -> bool {
+        self.branch == other.branch && self.lease_name() == other.lease_name()
+    }
 }
 
-fn lease_name(point: &str) -> String {
-    format!("{LEASE_PREFIX}{point}")
+pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(|one: char| one == '/' || one.is_control()) {
+        let message = format!("invalid restore point name {name:?}: use 1 to {MAX_NAME_BYTES} bytes without slashes");
+        return Err(Refusal::new(RefusalKind::InvalidArgument, message));
+    }
+    Ok(())
 }
 
-/// Makes the restore points permanent that would expire up to `until_us`, and their leases.
+/// Makes the restore points permanent whose expiry time `stays` does not accept.
 pub(crate) async fn cancel_point_expiries(
     metadata: &dyn MetadataClient,
-    directory: &Directory,
-    until_us: u64,
+    stays: impl Fn(&WallTime) -> bool,
 ) -> Result<(), Refusal> {
-    for (key, value) in metadata.list(POINTS).await? {
-        let point: RestorePoint = decode(&key, &value)?;
-        if point.expires_us.is_some_and(|expires_us| expires_us <= until_us) {
-            let endless = |lease: LeaseRecord| LeaseRecord { until_us: u64::MAX, ..lease };
-            directory
-                .change_lease(BranchId(point.branch), &lease_name(&point.name), &|found| Ok(found.map(endless)))
-                .await?;
-            let permanent = |found: RestorePoint| RestorePoint { expires_us: None, ..found };
-            change(metadata, &key, |found: Option<RestorePoint>| found.map(permanent)).await?;
-        }
+    for (key, _) in metadata.list(POINTS).await? {
+        let cancel = |found: RestorePoint| RestorePoint { expires: found.expires.filter(&stays), ..found };
+        change(metadata, &key, |found: Option<RestorePoint>| found.map(cancel)).await?;
     }
     Ok(())
 }
@@ -86,19 +99,18 @@ impl Storage {
         &self,
         name: &str,
         (branch, point): (&str, BranchPoint),
-        expires_us: Option<u64>,
+        expires: Option<WallTime>,
     ) -> Result<RestorePoint, Refusal> {
-        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(|one: char| one == '/' || one.is_control()) {
-            let message =
-                format!("invalid restore point name {name:?}: use 1 to {MAX_NAME_BYTES} bytes without slashes");
-            return Err(Refusal::new(RefusalKind::InvalidArgument, message));
-        }
-        self.check_expiry(expires_us)?;
-        if self.restore_points().await?.len() >= MAX_POINTS {
-            let message = format!("the limit of {MAX_POINTS} restore points is reached: delete some first");
+        check_name(name)?;
+        self.check_expiry(expires).await?;
+        if self.restore_points().await?.len() + self.deleted_points().await?.len() >= MAX_POINTS {
+            let message = format!(
+                "the limit of {MAX_POINTS} restore points is reached: delete some first; deleted ones count until they are purged"
+            );
             return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
         }
-        let (found, now_us) = (self.directory.load().await?, self.now_us());
+        let found = self.directory.load().await?;
+        let now_us = self.now().to_unix_us();
         let record = live(&found, branch)?;
         let lsn = self.branches.locate(&found, record, point, now_us).await?.lsn;
         let time_us = match point {
@@ -106,61 +118,71 @@ impl Storage {
             BranchPoint::Time(time_us) => Some(time_us),
             BranchPoint::At(_) => None,
         };
-        let made = RestorePoint {
-            name: name.to_owned(),
-            branch: record.branch.0,
-            lsn: lsn.0,
-            time_us,
-            created_us: now_us,
-            expires_us,
-        };
-        let key = format!("{POINTS}{name}");
-        if let SwapOutcome::Conflict { .. } = self.metadata.compare_and_swap(&key, None, Some(encode(&made))).await? {
-            let message = format!("restore point {name:?} already exists");
-            return Err(Refusal::new(RefusalKind::AlreadyExists, message));
-        }
-        let until_us = expires_us.unwrap_or(u64::MAX);
-        let held = async {
-            self.refuse_expired(record.branch).await?;
-            let lease = lease_name(name);
-            self.branches.hold(&lease, &made.branch.to_string(), lsn, until_us, now_us).await.map_err(Refusal::from)
-        };
-        if let Err(error) = held.await {
-            self.forget_restore_point(&made).await?;
-            return Err(error);
-        }
+        let branch = record.branch.0;
+        let made = RestorePoint { name: name.to_owned(), branch, lsn: lsn.0, time_us, created_us: now_us, expires };
+        self.insert_restore_point(&made).await?;
         let message = format!("restore point {name} was created in branch {} at {lsn}", record.name);
         self.record(Event::info("restore_point.created", name, message)).await;
         Ok(made)
     }
 
-    /// Deletes a restore point. The history that it has held is subject to the retention again.
-    pub async fn delete_restore_point(&self, name: &str) -> Result<(), Refusal> {
-        self.forget_restore_point(&self.restore_point(name).await?).await?;
-        self.record(Event::info("restore_point.deleted", name, format!("restore point {name} was deleted"))).await;
-        Ok(())
-    }
-
-    pub(crate) async fn forget_restore_points(&self, branch: BranchId) -> Result<(), Refusal> {
-        for point in self.restore_points().await?.iter().filter(|point| point.branch == branch.0) {
+    /// Writes the record and the lease of a restore point, or neither.
+    pub(crate) async fn insert_restore_point(&self, point: &RestorePoint) -> Result<(), Refusal> {
+        let key = format!("{POINTS}{}", point.name);
+        if let SwapOutcome::Conflict { .. } = self.metadata.compare_and_swap(&key, None, Some(encode(point))).await? {
+            let message = format!("restore point {:?} already exists", point.name);
+            return Err(Refusal::new(RefusalKind::AlreadyExists, message));
+        }
+        let held = async {
+            self.refuse_expired(BranchId(point.branch)).await?;
+            let clocks = self.clocks().await?;
+            let branch = point.branch.to_string();
+            Ok(self.branches.hold(&point.lease_name(), &branch, point.position(), WallTime::NEVER, clocks).await?)
+        };
+        let outcome = held.await;
+        if outcome.is_err() {
             self.forget_restore_point(point).await?;
         }
-        Ok(())
+        outcome
     }
 
-    pub(crate) async fn expire_restore_points(&self, now_us: u64) -> Result<(), Refusal> {
-        for point in self.restore_points().await? {
-            if point.expires_us.is_some_and(|expires_us| expires_us <= now_us) {
-                self.forget_restore_point(&point).await?;
-                let message = format!("restore point {} has expired", point.name);
-                self.record(Event::info("restore_point.expired", &point.name, message)).await;
-            }
+    /// Removes a live restore point for good.
+    pub(crate) async fn forget_restore_point(&self, point: &RestorePoint) -> Result<(), Refusal> {
+        let is_shared = || async {
+            let deleted = self.deleted_points().await?;
+            Ok(deleted.iter().any(|deleted| deleted.point.shares_lease_with(point)))
+        };
+        self.release_point_lease(point, is_shared).await?;
+        self.remove_point_record(point).await
+    }
+
+    /// Removes the lease of a deleted restore point, unless a live one relies on it.
+    pub(crate) async fn release_deleted_point(&self, point: &RestorePoint) -> Result<(), Refusal> {
+        let is_shared = || async { Ok(self.restore_points().await?.iter().any(|live| live.shares_lease_with(point))) };
+        self.release_point_lease(point, is_shared).await
+    }
+
+    /// Removes a point's lease, unless `is_shared` finds another record with that lease.
+    async fn release_point_lease<Shared: Future<Output = Result<bool, Refusal>>>(
+        &self,
+        point: &RestorePoint,
+        is_shared: impl Fn() -> Shared,
+    ) -> Result<(), Refusal> {
+        if is_shared().await? {
+            return Ok(());
+        }
+        let branch = BranchId(point.branch);
+        self.directory.change_lease(branch, &point.lease_name(), &|_| Ok(None)).await?;
+        // The point may have been deleted or brought back since the first look.
+        if is_shared().await? {
+            let lease = LeaseRecord { lsn: point.position(), until: WallTime::NEVER };
+            self.directory.change_lease(branch, &point.lease_name(), &|_| Ok(Some(lease))).await?;
         }
         Ok(())
     }
 
-    async fn forget_restore_point(&self, point: &RestorePoint) -> Result<(), Refusal> {
-        self.directory.change_lease(BranchId(point.branch), &lease_name(&point.name), &|_| Ok(None)).await?;
+    /// Frees the name of a restore point, unless another point has it by now. The lease stays.
+    pub(crate) async fn remove_point_record(&self, point: &RestorePoint) -> Result<(), Refusal> {
         let key = format!("{POINTS}{}", point.name);
         change(&*self.metadata, &key, |found: Option<RestorePoint>| found.filter(|found| found != point)).await
     }

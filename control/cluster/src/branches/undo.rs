@@ -50,7 +50,7 @@ impl Storage {
 
     /// Renames a saved branch, and leaves a copy under its name. Returns its new record.
     pub(crate) async fn step_aside(&self, saved: &BranchRecord, name: &str) -> Result<BranchRecord, Refusal> {
-        self.require_free_name(name).await?;
+        self.free_name(&self.directory.load().await?, name).await?;
         let expiry = self.expiries().await?.get(&saved.branch).copied();
         let renamed = self.branches.rename(saved, name).await?;
         let copy = match self.make(&saved.name, &Source::Branch(saved.branch.to_string(), BranchPoint::Now)).await {
@@ -65,6 +65,11 @@ impl Storage {
         self.store_expiry(copy.branch, expiry).await?;
         if saved.retention.is_some() {
             self.branches.retain(&copy.branch.to_string(), saved.retention).await?;
+        }
+        // The protection belongs to the name.
+        if saved.is_protected {
+            self.branches.protect(copy.branch, true).await?;
+            self.branches.protect(saved.branch, false).await?;
         }
         Ok(renamed)
     }

@@ -25,6 +25,14 @@ const OF_KINDS: &[(&str, &str)] = &[
         "Correct the clock of the primary's machine. Until that time has passed, restore by LSN or restore point.",
     ),
     (
+        "clock.differs",
+        "Synchronize the clocks of the named machines. If nearly all are named, check the clock of the log's leader.",
+    ),
+    (
+        "retention.ignored",
+        "Remove --retention and --retention-time from that page server. `alluvium ctl retention` changes the retention.",
+    ),
+    (
         "subscription.failed",
         "Read the error in the view alluvium_subscriptions. The source keeps its log until it is resolved.",
     ),

@@ -1,13 +1,15 @@
 //! Events of the cluster: failovers, operations, missing nodes, branches, backups.
 //!
-//! Each event is a value of the metadata map, as JSON, under `events/<time>-<hash>`. The keys sort by time. The oldest are removed
-//! beyond [`MAX_EVENTS`]. Recording is best effort: no action fails because its event could not be stored.
+//! Each event is a value of the metadata map, as JSON, under `events/<time>-<hash>`. Their order is that in which the log has stored
+//! them, because their times come from many clocks. The oldest are removed beyond [`MAX_EVENTS`].
+//! Recording is best effort: no action fails because its event could not be stored.
 
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataValue};
 use serde::{Deserialize, Serialize};
 
+use crate::health::actor::Actor;
 use crate::instances::operation::Refusal;
 use crate::metadata::{decode, encode};
 
@@ -48,14 +50,23 @@ pub struct Event {
     pub subject: String,
     /// One sentence, for people.
     pub message: String,
+    /// The caller or process that has caused it.
+    #[serde(default)]
+    pub actor: Actor,
 }
 
 impl Event {
-    /// An event of any severity. Long texts are truncated.
+    /// An event of any severity, caused by [`Actor::current`]. Long texts are truncated.
     pub fn new(severity: Severity, kind: &str, subject: &str, message: impl AsRef<str>) -> Event {
         let clipped = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
         let (subject, message) = (clipped(subject, MAX_SUBJECT_BYTES), clipped(message.as_ref(), MAX_MESSAGE_BYTES));
-        Event { time_us: 0, severity, kind: kind.to_owned(), subject, message }
+        Event { time_us: 0, severity, kind: kind.to_owned(), subject, message, actor: Actor::current() }
+    }
+
+    /// This event with another cause.
+    #[must_use]
+    pub fn by(self, actor: Actor) -> Event {
+        Event { actor, ..self }
     }
 
     /// An event of [`Severity::Info`].
@@ -101,7 +112,7 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
 /// [`record`] without a limit of time.
 pub(crate) async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {
     metadata.compare_and_swap(&event.key(), None, Some(encode(event))).await?;
-    let (mut stored, mut most) = (metadata.list(EVENTS).await?, MAX_EVENTS);
+    let (mut stored, mut most) = (oldest_first(metadata).await?, MAX_EVENTS);
     if event.kind.starts_with(MEMORY_KINDS) {
         let mut alike = stored.clone();
         alike.retain(|(key, value)| decode::<Event>(key, value).is_ok_and(|old| old.kind.starts_with(MEMORY_KINDS)));
@@ -115,7 +126,13 @@ pub(crate) async fn store(metadata: &dyn MetadataClient, event: &Event) -> Resul
     Ok(())
 }
 
+async fn oldest_first(metadata: &dyn MetadataClient) -> Result<Vec<(String, MetadataValue)>, LogError> {
+    let mut stored = metadata.list(EVENTS).await?;
+    stored.sort_by_key(|(_, value)| value.version);
+    Ok(stored)
+}
+
 /// All events that are kept, the newest first. Fails if the log service does not answer.
 pub async fn list(metadata: &dyn MetadataClient) -> Result<Vec<Event>, Refusal> {
-    metadata.list(EVENTS).await?.iter().rev().map(|(key, value)| decode(key, value)).collect()
+    oldest_first(metadata).await?.iter().rev().map(|(key, value)| decode(key, value)).collect()
 }

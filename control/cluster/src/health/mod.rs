@@ -1,6 +1,8 @@
 //! Health of the cluster: its processes, and the problems that follow from their states. Pure functions; [`crate::health::monitor`] feeds them.
 
+pub mod actor;
 pub(crate) mod advice;
+pub mod clocks;
 pub mod damage;
 pub mod events;
 pub mod monitor;

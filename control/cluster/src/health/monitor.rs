@@ -3,6 +3,7 @@
 //! Its state is one value of the metadata map. Any number of monitors may run: the one whose compare-and-swap changes the state
 //! records the events of that change. While nothing changes, nothing is written.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::health::damage::{DAMAGED, record_reports, reported_problems};
 use crate::health::events::{self, Event, Severity};
 use crate::health::probes::ShardProbes;
-use crate::health::{Health, Problem, Roster, Tier};
+use crate::health::{Health, Problem, Roster, Tier, clocks};
 use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
 use crate::metadata::{change, decode, encode};
 use crate::{Computes, NodeState, Storage, key_hosts};
@@ -37,8 +38,8 @@ struct State {
     expected: Roster,
     /// The problems whose beginning has been recorded, and whose end has not.
     open: Vec<Problem>,
-    /// End of the last operation that has been recorded, in microseconds since 1970 UTC.
-    operations_until_us: u64,
+    /// The operations whose end has been recorded, by id. It has only those that the cluster remembers.
+    recorded_operations: BTreeSet<String>,
 }
 
 /// The state that one monitor keeps between its rounds.
@@ -87,9 +88,9 @@ impl Monitor {
         }
     }
 
-    /// The wall clock, in microseconds since 1970 UTC.
+    /// The wall clock in microseconds since 1970 UTC, for the times of events and charts. Nothing is deleted by it.
     pub fn now_us(&self) -> u64 {
-        self.clock.now_us()
+        self.clock.now().to_unix_us()
     }
 
     /// All events that are kept, the newest first.
@@ -139,6 +140,9 @@ impl Monitor {
                 unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
                 health.add_computes(&instances, &unassigned);
                 if !self.is_one_process {
+                    // An outage of the log service is a problem of its own.
+                    health.problems.extend(in_time(self.storage.ignored_options(&servers)).await.into_iter().flatten());
+                    health.problems.extend(clocks::problem(&reports));
                     health.add_page_servers(servers);
                     health.add_reported(reports);
                     health.add_missing(&state.expected);
@@ -196,10 +200,12 @@ impl Monitor {
                 changes.push((now_us, event));
             }
         }
-        for (operation, _) in &operations {
-            if let Some(ended_us) = operation.ended_us.filter(|ended_us| *ended_us > before.operations_until_us) {
-                state.operations_until_us = state.operations_until_us.max(ended_us);
-                changes.push((ended_us, event_of(operation)));
+        state.recorded_operations.clear();
+        for (operation, _) in operations.iter().rev() {
+            let Some(ended_us) = operation.ended_us else { continue };
+            state.recorded_operations.insert(operation.id.clone());
+            if !before.recorded_operations.contains(&operation.id) {
+                changes.push((ended_us, event_of(operation).by(operation.actor.clone())));
             }
         }
         if state == before {

@@ -42,6 +42,13 @@ pub struct Process {
     pub protocol: String,
     /// Fingerprints of the cluster tokens that it accepts. It shows the first.
     pub tokens: Vec<String>,
+    /// The seconds by which its clock is ahead of the log's; negative if it is behind, and 0 if the difference is tolerated.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub clock_offset_s: i64,
+}
+
+fn is_zero(number: &i64) -> bool {
+    *number == 0
 }
 
 /// The part of a name that fits in a report.

@@ -155,7 +155,7 @@ impl Agent {
         if !self.takes.contains(&InstanceType::Primary) || !self.metadata.list(INSTANCES).await?.is_empty() {
             return Ok(());
         }
-        let now_us = self.clock.now_us();
+        let now_us = self.clock.now().to_unix_us();
         let wanted = Instance::new(InstanceType::Primary, "main", self.primary_nodes);
         let instance = Instance { created_us: now_us, updated_us: now_us, ..wanted };
         // A node that wins this race writes the same instance.

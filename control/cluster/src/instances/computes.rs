@@ -11,6 +11,7 @@ use alluvium_storage::BranchId;
 use alluvium_storage::object::FindingSink;
 use tokio::time::Instant;
 
+use crate::health::actor::Actor;
 use crate::instances::operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 use crate::instances::plan::Snapshot;
 use crate::instances::presence;
@@ -129,7 +130,7 @@ impl Computes {
     /// Begins an operation. `validate_only` checks the request and changes nothing.
     pub async fn begin(&self, request: &Request, validate_only: bool) -> Result<Operation, Refusal> {
         let view = self.load().await?;
-        let now_us = self.clock.now_us();
+        let now_us = self.clock.now().to_unix_us();
         let id = match &request.request_id {
             Some(given) => format!("request-{}", checked_request_id(given)?),
             None => format!("operation-{now_us:x}"),
@@ -161,6 +162,7 @@ impl Computes {
             ended_us: None,
             error: None,
             nodes: None,
+            actor: Actor::current(),
         };
         if validate_only {
             return Ok(operation);
@@ -349,7 +351,7 @@ impl Computes {
                 request_id: None,
                 node: None,
             };
-            match self.begin(&request, false).await {
+            match Actor::policy("autoscaling").scope(self.begin(&request, false)).await {
                 Err(error) if error.kind != RefusalKind::Aborted => return Err(error),
                 _ => {}
             }
@@ -391,7 +393,7 @@ impl Computes {
             Some(_) => current.is_some_and(|(instance, _)| instance.changed_by == operation.id),
             None => current.is_none(),
         };
-        let now_us = self.clock.now_us();
+        let now_us = self.clock.now().to_unix_us();
         if !has_effect {
             if current.map(|(_, version)| *version) != operation.base {
                 let message = format!("instance {} was changed by another operation", operation.instance);
@@ -407,6 +409,7 @@ impl Computes {
         if progress.waits_for.is_empty() {
             return self.end(operation, (None, progress), now_us).await;
         }
+        // A wrong clock can only report the timeout early or late. The change itself stays in effect.
         if now_us.saturating_sub(operation.created_us) > DEADLINE.as_micros() as u64 {
             let message = format!("timed out after {} s, still waiting for {}", DEADLINE.as_secs(), progress.waits_for);
             let late = Refusal::new(RefusalKind::DeadlineExceeded, message);
@@ -435,6 +438,7 @@ impl Computes {
     async fn forget_old(&self, operations: &[Operation]) -> Result<(), Refusal> {
         let surplus = (operations.len() + 1).saturating_sub(MAX_OPERATIONS);
         let mut ended: Vec<&Operation> = operations.iter().filter(|operation| operation.ended_us.is_some()).collect();
+        // A wrong clock changes only which of the finished operations is forgotten first.
         ended.sort_by_key(|operation| operation.created_us);
         for operation in ended.into_iter().take(surplus) {
             change::<Operation>(&*self.metadata, &format!("{OPERATIONS}{}", operation.id), |_| None).await?;

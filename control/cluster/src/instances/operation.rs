@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::health::actor::Actor;
 use crate::instances::record::{Instance, OrderKind};
 
 /// Why something is not done, by what the caller can do about it. The names are those of gRPC's status codes.
@@ -114,6 +115,9 @@ pub struct Operation {
     pub error: Option<Refusal>,
     /// Nodes that were ready at its end, and how many were wanted.
     pub nodes: Option<(usize, usize)>,
+    /// The caller or process that has begun it.
+    #[serde(default)]
+    pub actor: Actor,
 }
 
 /// How far an operation is.

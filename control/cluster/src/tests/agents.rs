@@ -188,7 +188,7 @@ async fn requests_are_checked_and_repeated_without_harm() {
         base: etag.parse().ok(),
         ended_us: None,
         nodes: None,
-        created_us: WallClock::default().now_us(),
+        created_us: WallClock::default().now().to_unix_us(),
         ..first
     };
     let value = serde_json::to_vec(&left).expect("it is JSON").into();

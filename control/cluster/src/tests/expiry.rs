@@ -1,123 +1,15 @@
 //! Expiry of branches, alone and against requests that arrive at each of its steps.
 
-use std::sync::Arc;
-
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
-use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::{BranchId, Lsn};
-use async_trait::async_trait;
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use parking_lot::Mutex;
 
+use super::world::{DAY_US, EXPIRES, LATER_US, World, now_of};
+use crate::branches::deleted::Kind;
 use crate::branches::replication_slots;
-use crate::{RefusalKind, Source, Storage};
-
-/// The time at which branches are made, the one at which they expire, and one at which expiry runs.
-const MADE_US: u64 = 10;
-const EXPIRES_US: u64 = 20;
-const LATER_US: u64 = 30;
-
-/// Page servers that have read every log, and keep all history.
-struct Served;
-
-#[async_trait]
-impl PageClient for Served {
-    async fn get_pages(&self, _: BranchId, _: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
-        unreachable!("no page is read")
-    }
-
-    async fn status(&self, _: BranchId) -> Result<PageServerStatus, PageError> {
-        Ok(PageServerStatus { ingested_lsn: Lsn::MAX, ..PageServerStatus::default() })
-    }
-}
-
-/// A metadata map that completes other work before one of its requests.
-struct Interrupted {
-    metadata: Arc<dyn MetadataClient>,
-    /// The number of requests that go first, and the work.
-    other: Mutex<Option<(usize, BoxFuture<'static, ()>)>>,
-}
-
-impl Interrupted {
-    async fn request(&self) -> &dyn MetadataClient {
-        let due = self.other.lock().take_if(|(first, _)| std::mem::replace(first, first.saturating_sub(1)) == 0);
-        if let Some((_, work)) = due {
-            work.await;
-        }
-        &*self.metadata
-    }
-}
-
-#[async_trait]
-impl MetadataClient for Interrupted {
-    async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
-        self.request().await.get(key).await
-    }
-
-    async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
-        self.request().await.list(prefix).await
-    }
-
-    async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
-        self.request().await.watch(prefix).await
-    }
-
-    async fn compare_and_swap(
-        &self,
-        key: &str,
-        expected: Option<u64>,
-        value: Option<Bytes>,
-    ) -> Result<SwapOutcome, LogError> {
-        self.request().await.compare_and_swap(key, expected, value).await
-    }
-}
-
-struct World {
-    log: LogStore,
-    early: Arc<Storage>,
-    late: Arc<Storage>,
-    _directory: tempfile::TempDir,
-}
-
-fn now_of(branch: &str) -> Source {
-    Source::Branch(branch.to_owned(), BranchPoint::Now)
-}
-
-impl World {
-    async fn new() -> World {
-        let directory = tempfile::tempdir().unwrap();
-        let config = LogStoreConfig::new(directory.path());
-        let log =
-            LogStore::open(LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..config }).unwrap();
-        let epoch = log.client().acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
-        log.client().append(MAIN_BRANCH, epoch, Lsn::ZERO, Bytes::from_static(b"a commit")).await.unwrap();
-        let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
-        Directory::new(log.metadata()).change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.unwrap();
-        let at = |clock: fn() -> u64| Arc::new(Storage::new(log.client(), log.metadata(), Arc::new(Served), clock));
-        World { early: at(|| MADE_US), late: at(|| LATER_US), log, _directory: directory }
-    }
-
-    async fn create_expiring(&self, name: &str) {
-        self.early.create(name, &now_of(MAIN_NAME), Some(EXPIRES_US)).await.unwrap();
-    }
-
-    async fn has(&self, branch: &str) -> bool {
-        self.late.branch(branch).await.is_ok_and(|found| !found.deleting)
-    }
-
-    /// A client that waits for `work` after its first `step` requests, and its metadata map.
-    fn interrupted(&self, step: usize, work: BoxFuture<'static, ()>) -> (Storage, Arc<Interrupted>) {
-        let map = Arc::new(Interrupted { metadata: self.log.metadata(), other: Mutex::new(Some((step, work))) });
-        (Storage::new(self.log.client(), map.clone(), Arc::new(Served), || LATER_US), map)
-    }
-}
+use crate::{RefusalKind, Storage};
 
 #[tokio::test]
 async fn a_restore_point_keeps_its_branch_from_expiry() {
@@ -125,13 +17,13 @@ async fn a_restore_point_keeps_its_branch_from_expiry() {
     world.create_expiring("kept").await;
     world.create_expiring("brief").await;
     world.early.create_restore_point("lasting", ("kept", BranchPoint::Now), None).await.unwrap();
-    world.early.create_restore_point("passing", ("brief", BranchPoint::Now), Some(EXPIRES_US)).await.unwrap();
+    world.early.create_restore_point("passing", ("brief", BranchPoint::Now), Some(EXPIRES)).await.unwrap();
     world.late.expire().await.unwrap();
     assert_eq!((world.has("kept").await, world.has("brief").await), (true, false));
     // A branch that is only overdue can still be given more time.
-    world.late.set_expiry("kept", Some(LATER_US + 1)).await.unwrap();
-    world.early.set_expiry("kept", Some(EXPIRES_US)).await.unwrap();
-    world.late.delete_restore_point("lasting").await.unwrap();
+    world.late.set_expiry("kept", Some(WallTime::from_unix_us(LATER_US + 1))).await.unwrap();
+    world.early.set_expiry("kept", Some(EXPIRES)).await.unwrap();
+    world.late.delete(Kind::RestorePoint, "lasting").await.unwrap();
     world.late.expire().await.unwrap();
     assert!(!world.has("kept").await);
 }
@@ -158,6 +50,7 @@ async fn replication_slots_go_with_their_branch() {
             .unwrap();
     }
     world.late.expire().await.unwrap();
+    world.at(8 * DAY_US, 8 * DAY_US).purge_due().await.unwrap();
     for branch in branches.keys() {
         assert_eq!(metadata.get(&replication_slots::key(*branch)).await.unwrap().is_some(), *branch == MAIN_BRANCH);
     }
@@ -207,7 +100,7 @@ async fn a_rescue_at_any_step_of_expiry_keeps_the_branch_or_is_refused() {
             match told.await.unwrap() {
                 Some(stays) => {
                     assert!(world.has(&stays).await, "{name}");
-                    world.late.delete(&stays).await.unwrap();
+                    world.late.delete(Kind::Branch, &stays).await.unwrap();
                     kept += 1;
                 }
                 None => {

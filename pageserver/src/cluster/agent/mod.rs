@@ -227,6 +227,7 @@ impl Agent {
                         .change_branch(MAIN_BRANCH, &|found| Ok(found.or_else(|| Some(main.clone()))))
                         .await?;
                 }
+                self.directory.propose_retention(&self.identity.id, self.host.retention_options(), &**log).await?;
                 Ok::<_, DirectoryError>(database)
             };
             match entered.await {

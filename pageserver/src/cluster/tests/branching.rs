@@ -293,7 +293,8 @@ async fn a_missing_manifest_of_a_child_holds_only_the_layers_that_it_named() {
     let mut config = crate::tests::config();
     config.layout = cluster.directory.load().await.expect("readable").branches[&BRANCH].layout;
     config.descendants = Some(Arc::new(RegisteredDescendants::new(cluster.directory.clone(), store.clone())));
-    config.compaction.retention.bytes = 0;
+    let nothing = crate::compaction::Retention { bytes: 0, time_us: 1 };
+    cluster.branches().retain("main", Some(nothing)).await.expect("set");
     let parent = cluster.fixture.start(config).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 600);
     tokio::time::sleep(Duration::from_secs(200)).await;

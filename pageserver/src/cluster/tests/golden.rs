@@ -4,13 +4,15 @@
 //! A file of `golden/` that this test fails on is a record that has changed: clusters that exist would not start any more. Such a
 //! change needs a new version, and a new file.
 
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::cluster::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
 use crate::cluster::record::{
-    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names, decode_number,
+    BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, Trashed, ZoneRecord, decode_names, decode_number,
     encode_names, encode_number,
 };
 use crate::compaction::Retention;
@@ -71,12 +73,19 @@ fn records_of_all_versions() {
     };
     let third = BranchRecord { commit_us: Some(1_699_999_999_000_000), ..second };
     check("branch_3", &third, &third.encode(), BranchRecord::decode);
+    let trashed = Some(Trashed { since: WallTime::from_unix_us(1_700_000_200_000_000), name: "trial".to_owned() });
+    let deleted = BranchRecord { trashed, is_protected: true, ..third.clone() };
+    check("branch_3_deleted", &deleted, &deleted.encode(), BranchRecord::decode);
     let retired = BranchRecord { hidden: true, retired: true, spliced: true, deleting: true, ..third };
     assert_eq!(BranchRecord::decode(&retired.encode()), Ok(retired));
 
     check("number", &BranchId(10), &encode_number(BranchId(10)), decode_number);
     let names = [(BranchId(1), "main-before-1".to_owned()), (BranchId(4), "main".to_owned())].into();
     check("names", &names, &encode_names(&names), decode_names);
-    let lease = LeaseRecord { lsn: Lsn(123_000), until_us: 1_700_000_100_000_000 };
+    let lease = LeaseRecord { lsn: Lsn(123_000), until: WallTime::from_unix_us(1_700_000_100_000_000) };
     check("lease", &lease, &lease.encode(), LeaseRecord::decode);
+    let policy = HistoryPolicy { origin: PolicyOrigin::Command, ..HistoryPolicy::DEFAULT };
+    check("policy", &policy, &policy.encode(), HistoryPolicy::decode);
+    let options = RetentionOptions { bytes: None, time_us: Some(3_600_000_000) };
+    check("options", &options, &options.encode(), RetentionOptions::decode);
 }

@@ -1,5 +1,8 @@
 //! Leases and retention: history is kept as long as it is needed, and no longer.
 
+use std::time::Duration;
+
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::Lsn;
 
 use super::servers::{Cluster, wait_until_served};
@@ -9,6 +12,7 @@ use crate::config::WallClock;
 use crate::tests::eventually;
 use crate::tests::workload::BRANCH;
 
+const HOUR: Duration = Duration::from_secs(3600);
 const HOUR_US: u64 = 3_600_000_000;
 
 async fn horizon(client: &dyn PageClient) -> Lsn {
@@ -37,9 +41,11 @@ async fn a_lease_holds_history_and_its_end_lets_it_go() {
     wait_until_served(&client, BRANCH).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 100);
     cluster.fixture.check(&client, 20).await;
-    let (admin, now_us) = (cluster.branches(), WallClock::default().now_us());
+    let admin = cluster.branches();
+    let clocks = WallClock::default().alone();
+    let now = clocks.stamp();
     let held = cluster.fixture.workload.end;
-    admin.lease("reader", "main", held, now_us + HOUR_US, now_us).await.expect("history is there");
+    admin.lease("reader", "main", held, now.after(HOUR), clocks).await.expect("history is there");
     for _ in 0..12 {
         cluster.fixture.workload.run(&cluster.fixture.log, 100);
         cluster.fixture.check(&client, 60).await;
@@ -59,15 +65,15 @@ async fn a_lease_holds_history_and_its_end_lets_it_go() {
         let error: crate::cluster::directory::DirectoryError = outcome.expect_err("refused");
         error.to_string()
     };
-    assert!(told(admin.lease("late", "main", held, now_us + HOUR_US, now_us).await).contains("is not kept"));
-    assert!(told(admin.lease("long", "main", held, now_us + 25 * HOUR_US, now_us).await).contains("hours at most"));
-    assert!(told(admin.lease("x", "nothing", held, now_us, now_us).await).contains("there is no branch"));
-    assert!(told(admin.lease("a/b", "main", held, now_us, now_us).await).contains("invalid lease name"));
+    assert!(told(admin.lease("late", "main", held, now.after(HOUR), clocks).await).contains("is not kept"));
+    assert!(told(admin.lease("long", "main", held, now.after(25 * HOUR), clocks).await).contains("hours at most"));
+    assert!(told(admin.lease("x", "nothing", held, now, clocks).await).contains("there is no branch"));
+    assert!(told(admin.lease("a/b", "main", held, now, clocks).await).contains("invalid lease name"));
     let leases = cluster.directory.load().await.expect("readable").leases;
     assert!(leases.is_empty(), "what was refused leaves nothing behind: {leases:?}");
     // One that has ended long ago holds nothing.
     let end = cluster.fixture.workload.end;
-    admin.lease("old", "main", end, now_us - HOUR_US, now_us).await.expect("history is there");
+    admin.lease("old", "main", end, now.before(HOUR), clocks).await.expect("history is there");
     drops_history_before(&mut cluster, &client, end).await;
 }
 
@@ -108,9 +114,31 @@ async fn one_clock_that_is_ahead_drops_no_history() {
     wait_until_served(&client, BRANCH).await;
     cluster.branches().retain("main", Some(Retention { bytes: 0, time_us: 24 * HOUR_US })).await.expect("set");
     cluster.fixture.workload.run(&cluster.fixture.log, 200);
-    tokio::time::sleep(std::time::Duration::from_secs(200)).await;
+    tokio::time::sleep(Duration::from_secs(200)).await;
     assert_eq!(horizon(&client).await, Lsn::ZERO);
     *cluster.metadata.time_us.lock() = Some(u64::MAX);
-    tokio::time::sleep(std::time::Duration::from_secs(200)).await;
+    tokio::time::sleep(Duration::from_secs(200)).await;
     assert!(horizon(&client).await > Lsn::ZERO);
+}
+
+/// The workload's commits are of 1970, as from a primary whose clock is decades behind.
+#[tokio::test(start_paused = true)]
+async fn misdated_commits_are_kept_for_a_whole_window() {
+    let mut cluster = Cluster::new(523, 1).await;
+    let client = cluster.client();
+    let admin = cluster.branches();
+    let log_time = WallTime::from_unix_us(1000 * HOUR_US);
+    *cluster.metadata.time_us.lock() = Some(log_time.to_unix_us());
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    admin.retain("main", Some(Retention { bytes: 0, time_us: 24 * HOUR_US })).await.expect("set");
+    let clocks = TwoClocks::new(WallTime::from_unix_us(0), log_time);
+    admin.hold_misdated(BRANCH, Lsn::ZERO, clocks).await.expect("held");
+    cluster.fixture.workload.run(&cluster.fixture.log, 200);
+    admin.hold_misdated(BRANCH, cluster.fixture.workload.end, clocks).await.expect("held");
+    for (hours, is_kept) in [(23, true), (25, false)] {
+        *cluster.metadata.time_us.lock() = Some(log_time.after(hours * HOUR).to_unix_us());
+        tokio::time::sleep(Duration::from_secs(200)).await;
+        assert_eq!(horizon(&client).await == Lsn::ZERO, is_kept, "after {hours} hours");
+    }
 }

@@ -3,6 +3,7 @@
 mod branching;
 mod golden;
 mod leases;
+mod policy;
 mod servers;
 mod split;
 mod store_identity;
@@ -59,7 +60,7 @@ proptest! {
 
 #[test]
 fn leases_and_horizons_are_told_apart() {
-    let lease = LeaseRecord { lsn: Lsn(5), until_us: 6 };
+    let lease = LeaseRecord { lsn: Lsn(5), until: alluvium_logstore::time::WallTime::from_unix_us(6) };
     assert_eq!(LeaseRecord::decode(&lease.encode()), Ok(lease));
     let horizon = HorizonRecord { generation: Generation(7), lsn: Lsn(8) };
     assert_eq!(HorizonRecord::decode(&horizon.encode()), Ok(horizon));

@@ -155,7 +155,7 @@ impl Cluster {
         let store = self.fixture.store.clone();
         let descendants = RegisteredDescendants::new(self.directory.clone(), store);
         let mut config = PageServerConfig { descendants: Some(Arc::new(descendants)), ..config() };
-        config.compaction.retention.bytes = self.retention_bytes;
+        config.retention_options.bytes = Some(self.retention_bytes);
         config.split_bytes = self.split_bytes;
         let host = Arc::new(PageHost::new(config, self.fixture.store.clone(), self.fixture.log.clone()));
         self.hosts.lock().insert(id.to_owned(), host.clone());

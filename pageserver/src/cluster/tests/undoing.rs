@@ -209,7 +209,7 @@ impl Descendants for Held {
             self.looked.send_replace(true);
             let _ = self.goes_on.subscribe().wait_for(|goes_on| *goes_on).await;
         }
-        Some(Kept { retention: Some(Retention { bytes: 0, time_us: 0 }), ..kept })
+        Some(Kept { retention: Retention { bytes: 0, time_us: 0 }, ..kept })
     }
 
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool {
@@ -227,7 +227,8 @@ async fn no_branch_begins_with_history_that_a_new_owner_drops() {
     let mut fixture = Fixture::new(506, 60);
     let directory = Directory::new(Arc::new(Metadata::default()));
     let layout = ShardLayout::new(1, 2).expect("within the limits");
-    let main = BranchRecord::new(BRANCH, "main", layout);
+    let retention = Some(Retention { bytes: 1 << 30, time_us: 0 });
+    let main = BranchRecord { retention, ..BranchRecord::new(BRANCH, "main", layout) };
     directory.change_branch(BRANCH, &|_| Ok(Some(main.clone()))).await.expect("room");
     let held = Arc::new(Held {
         inner: RegisteredDescendants::new(directory.clone(), fixture.store.clone()),
@@ -237,8 +238,7 @@ async fn no_branch_begins_with_history_that_a_new_owner_drops() {
         goes_on: Default::default(),
     });
     let host = || {
-        let mut config = PageServerConfig { descendants: Some(held.clone()), ..config() };
-        config.compaction.retention = Retention { bytes: 1 << 30, time_us: 0 };
+        let config = PageServerConfig { descendants: Some(held.clone()), ..config() };
         Arc::new(PageHost::new(config, fixture.store.clone(), fixture.log.clone()))
     };
     let (old, new) = (host(), host());

@@ -8,8 +8,9 @@ use alluvium_pageserver::client::{CommitAt, GetPage, PageClient, PageError, Page
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::policy::RetentionOptions;
 use alluvium_pageserver::cluster::record::Identity;
-use alluvium_pageserver::compaction::{CompactionSettings, Retention};
+use alluvium_pageserver::compaction::CompactionSettings;
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_storage::BranchId;
@@ -80,11 +81,11 @@ impl Plane {
                     hot_page_records: 24,
                     image_job_bytes: options.layer_target_bytes * 3,
                     layer_target_bytes: options.layer_target_bytes,
-                    retention: Retention {
-                        bytes: options.retention_bytes,
-                        time_us: if options.clock_jumps() { RETENTION_US } else { 0 },
-                    },
                     ..defaults.compaction
+                },
+                retention_options: RetentionOptions {
+                    bytes: Some(options.retention_bytes),
+                    time_us: Some(if options.clock_jumps() { RETENTION_US } else { 0 }),
                 },
                 descendants: Some(Arc::new(RegisteredDescendants::new(directory.clone(), store))),
                 ..defaults

@@ -19,9 +19,10 @@ use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::policy::RetentionOptions;
 use alluvium_pageserver::cluster::record::{Identity, MAIN_BRANCH};
 use alluvium_pageserver::cluster::routes::RoutedPages;
-use alluvium_pageserver::compaction::{CompactionSettings, Retention};
+use alluvium_pageserver::compaction::CompactionSettings;
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_storage::layout::ShardLayout;
@@ -76,11 +77,8 @@ fn page_config(machine: Machine, retention_us: Option<u64>) -> PageServerConfig 
         page_cache_bytes: 0,
         block_cache_bytes: 0,
         clock: WallClock::new(move || machine.now_us()),
-        compaction: CompactionSettings {
-            layer_target_bytes: 32 << 10,
-            retention: retention_us.map_or(Retention::default(), |time_us| Retention { bytes: 0, time_us }),
-            ..defaults.compaction
-        },
+        compaction: CompactionSettings { layer_target_bytes: 32 << 10, ..defaults.compaction },
+        retention_options: RetentionOptions { bytes: None, time_us: retention_us },
         ..defaults
     }
 }

@@ -8,7 +8,8 @@
 //! Page servers are restarted with other retention options than the database was created with.
 //!
 //! Checked every day: sampled times in the window give the model's commit and rows, and are refused only near a wrong clock. With a
-//! flipped bit in a layer, an answer is right or an error. No branch or restore point goes before its expiry.
+//! flipped bit in a layer, an answer is right or an error. No branch or restore point goes before its expiry,
+//! or is purged before the policy allows it.
 //! At the end: nothing that `footprint` measures has grown.
 
 mod clocks;
@@ -23,6 +24,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_cluster::Source;
+use alluvium_cluster::branches::deleted::Kind;
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
@@ -78,6 +80,10 @@ pub struct Ageing {
     pub wrong_clocks: u64,
     /// Checks that a branch and a restore point have not gone before their expiry.
     pub expiries_checked: u64,
+    /// Expired branches that were brought back.
+    pub undeleted: u64,
+    /// Expired branches that the policy has purged.
+    pub purged: u64,
 }
 
 struct Run {
@@ -111,6 +117,7 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
         if day == 0 {
             // Both page servers have started before the first commit.
             sleep(NIGHT_MS).await;
+            run.set_keep_deleted().await;
             run.commit(MAIN_NAME, &[0; RUSH_COMMITS]).await;
         }
         // Weekends, and pauses that are longer than the window.
@@ -207,7 +214,11 @@ impl Run {
     async fn change_branches(&mut self, day: u64) {
         let due: Vec<_> = self.branches.extract_if(.., |_, (_, last_day)| *last_day <= day).collect();
         for (name, _) in due {
-            self.cluster.storage.delete(&name).await.expect("any branch but main can be deleted");
+            self.cluster
+                .storage
+                .delete_and_purge(Kind::Branch, &name)
+                .await
+                .expect("any branch but main can be deleted");
         }
         let (restores, name) = (day % 6 == 5, format!("day-{day}"));
         if !restores && day % 6 != 2 {

@@ -133,12 +133,9 @@ fn page_config(dice: &Dice) -> PageServerConfig {
         page_cache_bytes: 0,
         block_cache_bytes: 0,
         clock: WallClock::new(now_us),
-        compaction: CompactionSettings {
-            layer_target_bytes: dice.between(8, 64) * 1024,
-            // With none, only the recovery point keeps history.
-            retention: Retention { bytes: if dice.percent(60) { 0 } else { 100_000 }, time_us: 0 },
-            ..defaults.compaction
-        },
+        compaction: CompactionSettings { layer_target_bytes: dice.between(8, 64) * 1024, ..defaults.compaction },
+        // With none, only the recovery point keeps history.
+        retention_options: Retention { bytes: if dice.percent(60) { 0 } else { 100_000 }, time_us: 0 }.into(),
         ..defaults
     }
 }

@@ -1,12 +1,11 @@
-//! Retention and leases: the settings that decide how much of a branch's history is kept.
+//! Leases, which keep a branch's history beyond its retention.
 
-use alluvium_pageserver::compaction::Retention;
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::Lsn;
 
 use crate::branches::restore_points::LEASE_PREFIX;
-use crate::health::events::Event;
 use crate::instances::operation::{Refusal, RefusalKind};
-use crate::storage::{BranchStatus, Storage, live};
+use crate::storage::{Storage, live};
 
 /// Beginning of the names of the leases that computes hold for long queries.
 const COMPUTE_LEASE_PREFIX: &str = "node-";
@@ -18,8 +17,8 @@ pub struct Lease {
     pub name: String,
     /// The oldest LSN that stays readable.
     pub lsn: Lsn,
-    /// Its end, in microseconds since 1970 UTC; none: never.
-    pub expires_us: Option<u64>,
+    /// Its end; none: never.
+    pub expires: Option<WallTime>,
 }
 
 /// Refuses the names of leases that restore points and computes rely on.
@@ -34,42 +33,27 @@ fn check_name(name: &str) -> Result<(), Refusal> {
 }
 
 impl Storage {
-    /// Gives a branch a retention of its own; none: that of the page servers' options.
-    pub async fn set_retention(&self, branch: &str, retention: Option<Retention>) -> Result<BranchStatus, Refusal> {
-        let found = self.directory.load().await?;
-        let record = live(&found, branch)?;
-        let (number, name) = (record.branch.to_string(), &record.name);
-        self.branches.retain(&number, retention).await?;
-        let message = match retention {
-            Some(Retention { bytes, time_us }) => {
-                format!("branch {name} keeps {bytes} bytes of WAL and {} s of history", time_us / 1_000_000)
-            }
-            None => format!("branch {name} has the default retention"),
-        };
-        self.record(Event::info("branch.retention_changed", name, message)).await;
-        self.branch(&number).await
-    }
-
     /// The leases of a branch that have not ended, those of restore points and computes included.
     pub async fn leases(&self, branch: &str) -> Result<Vec<Lease>, Refusal> {
-        let (found, now_us) = (self.directory.load().await?, self.now_us());
+        let found = self.directory.load().await?;
+        let clocks = self.clocks().await?;
         let branch = live(&found, branch)?.branch;
-        let held = found.leases.iter().filter(|((of, _), lease)| *of == branch && lease.until_us > now_us);
+        let held = found.leases.iter().filter(|((of, _), lease)| *of == branch && !clocks.have_reached(lease.until));
         let shown = held.map(|((_, name), lease)| Lease {
             name: name.clone(),
             lsn: lease.lsn,
-            expires_us: Some(lease.until_us).filter(|until_us| *until_us != u64::MAX),
+            expires: Some(lease.until).filter(|until| *until != WallTime::NEVER),
         });
         Ok(shown.collect())
     }
 
-    /// Takes or changes a lease. It ends at `until_us`, in microseconds since 1970 UTC, and within a day.
-    pub async fn lease(&self, branch: &str, name: &str, lsn: Lsn, until_us: u64) -> Result<Lease, Refusal> {
+    /// Takes or changes a lease. It must end within a day.
+    pub async fn lease(&self, branch: &str, name: &str, lsn: Lsn, until: WallTime) -> Result<Lease, Refusal> {
         check_name(name)?;
-        self.check_expiry(Some(until_us))?;
+        self.check_expiry(Some(until)).await?;
         let number = live(&self.directory.load().await?, branch)?.branch.to_string();
-        self.branches.lease(name, &number, lsn, until_us, self.now_us()).await?;
-        Ok(Lease { name: name.to_owned(), lsn, expires_us: Some(until_us) })
+        self.branches.lease(name, &number, lsn, until, self.clocks().await?).await?;
+        Ok(Lease { name: name.to_owned(), lsn, expires: Some(until) })
     }
 
     /// Ends a lease.

@@ -1,0 +1,74 @@
+//! Protection of the history that a primary writes while its clock is behind.
+//!
+//! Page servers measure the age of history by the times of commits, which come from the primary's clock alone. Commits that are dated
+//! too early would leave the retention window early, and take the state before them along. So a primary that commits compares its clock
+//! with the log's, and holds that history with a lease for a whole window.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use alluvium_compute::Compute;
+use alluvium_pageserver::cluster::branches::Branches;
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::{BranchId, Lsn};
+use tokio::time::{Instant, sleep};
+
+use crate::Clients;
+
+/// Pause between two looks at the log's end. A compute without commits makes no request.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A clock that is behind by less shortens the history by less than the grace of a lease.
+const TOLERANCE: Duration = Duration::from_secs(60);
+/// Interval at which the lease is extended while the clock stays behind. Leases count for this long after their end.
+const RENEW_AFTER: Duration = Duration::from_secs(60);
+
+/// The state of the comparison for one compute.
+pub(crate) struct Guard {
+    clients: Clients,
+    clock: WallClock,
+    branch: BranchId,
+    /// The commits up to here are dated correctly, or are held.
+    checked: Lsn,
+    renewed: Option<Instant>,
+}
+
+impl Guard {
+    /// A guard for the commits of a branch after `checked`.
+    pub(crate) fn new(clients: Clients, clock: WallClock, branch: BranchId, checked: Lsn) -> Guard {
+        Guard { clients, clock, branch, checked, renewed: None }
+    }
+
+    /// Checks the commits of a compute while it is a primary, until the compute or the future is dropped.
+    pub(crate) async fn run(mut self, compute: Weak<Compute>) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let state = compute.upgrade().map(|compute| (compute.is_replica(), compute.positions().2));
+            let Some((is_replica, durable)) = state else { return };
+            if is_replica {
+                self.checked = durable;
+            } else if let Err(error) = self.check(durable).await {
+                tracing::debug!(%error, "cannot compare the primary's clock with the log's; retrying");
+            }
+        }
+    }
+
+    /// Holds the commits up to `durable` if the clock is behind.
+    async fn check(&mut self, durable: Lsn) -> Result<(), DirectoryError> {
+        if durable == self.checked {
+            return Ok(());
+        }
+        let Clients { log, metadata, pages } = self.clients.clone();
+        let clocks = self.clock.with_log(&*metadata).await?;
+        // If it is the log's clock that is wrong, the lease only keeps more history.
+        let is_behind = self.clock.raw().after(TOLERANCE).trusting_clocks() < clocks.stamp().trusting_clocks();
+        if is_behind && self.renewed.is_none_or(|renewed| renewed.elapsed() >= RENEW_AFTER) {
+            Branches::new(Directory::new(metadata), log, pages)
+                .hold_misdated(self.branch, self.checked, clocks)
+                .await?;
+            self.renewed = Some(Instant::now());
+        }
+        self.checked = durable;
+        Ok(())
+    }
+}
