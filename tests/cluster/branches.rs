@@ -121,9 +121,9 @@ async fn dev_has_branches_at_its_one_address() {
     // Retention and leases need no `--log`. The lease of a restore point is not the caller's to change.
     let api = crate::harness::api::Api { address: program.address_of("watch"), token: "" };
     let retention = || api.get("/v1/clusters/dev/branches/rescue")["retention"].clone();
-    ctl.run("branch retention rescue --bytes 2GiB --time 1h");
+    ctl.run("branch retention rescue --bytes 2GiB --time 1h --yes");
     assert_eq!(retention(), serde_json::json!({ "bytes": 2_u64 << 30, "time": "3600s" }));
-    ctl.run("branch retention rescue");
+    ctl.run("branch retention rescue --yes");
     assert!(retention().is_null());
     ctl.refuses("retention --time 0s", "the history of branch main from");
     assert!(ctl.run("retention").contains("history is kept for 7d"));

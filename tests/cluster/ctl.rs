@@ -149,12 +149,30 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         "branch release export",
         "restore-point delete before",
         "branch expire-in trial 1h",
-        "branch retention trial --bytes 1GB --time 1h",
+        "branch retention trial --bytes 1GB --time 1h --yes",
         "branch restore trial --from main --save-as former --yes",
+        "branch protect trial",
+        "branch unprotect trial",
         "branch delete trial",
+        "branch undelete trial",
+        "branch delete trial",
+        "retention --keep-deleted 36h",
     ] {
         ctl.run(line);
     }
+    assert_eq!(ctl.read("retention", "kept for 36h")["origin"], "COMMAND");
+    ctl.refuses("retention --keep-deleted 0s", "the deleted branch trial");
+    assert_eq!(ctl.read("branch deleted", "trial")["deleted"][0]["formerName"], "trial");
+    ctl.read("restore-point deleted", "before");
+    for line in [
+        "branch purge trial --yes",
+        "restore-point undelete before --as again",
+        "restore-point delete again",
+        "restore-point purge again --yes",
+    ] {
+        ctl.run(line);
+    }
+    ctl.read("events", "with the token operator-token");
     assert_eq!(
         ctl.read("branch list", "former")["branches"][0]["name"].as_str().map(|name| name.ends_with("/main")),
         Some(true)
