@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::clocks::Process;
 use super::store::{Bucket, Budget, Gate};
 use super::{Dice, now_us, sleep};
 use crate::pages::oracle::Oracle;
@@ -156,7 +157,7 @@ impl Cluster {
             retention_bytes: Some(0),
             retention_delay: Duration::from_millis(dice.between(2_000, 8_000)),
             excluded: VOLATILE_PREFIXES,
-            clock: now_us,
+            clock: || Process::Log.clock_us(),
             ..ArchiveConfig::new(archive, dice.next())
         });
         let (log, directory) = (driver.client(), Directory::new(driver.metadata()));

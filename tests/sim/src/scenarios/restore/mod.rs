@@ -8,8 +8,11 @@
 //!
 //! Checked: the restored log is a prefix of what was sent; it has everything that was acknowledged before the time that the restore
 //! names, which is at most ten seconds before the disaster; so do the branches; the old log stops; and every page of every branch equals
-//! replay of the log, whatever the old cluster does meanwhile.
+//! replay of the log, whatever the old cluster does meanwhile. A restore from a backup has all that any backup had, and no backup
+//! within the retention is deleted, though each process has a clock and options of its own, which are wrong at times.
 
+mod backups;
+mod clocks;
 pub(crate) mod cluster;
 mod standby;
 pub(crate) mod store;
@@ -19,14 +22,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use alluvium_backup::{
-    BackupError, BackupKind, BackupStore, BackupWriter, Progress, Renewal, Restore, Source, Stores, Summary,
-    verify_objects,
+    BackupError, BackupStore, BranchSummary, Progress, Renewal, Restore, Source, Stores, Summary, verify_objects,
 };
 use alluvium_logstore::archive::{RecoveryObject, starting_state};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn};
+use backups::{Backups, Completed};
+use clocks::{Process, true_time_us};
 use cluster::{Cluster, Ledger, Shared};
 use parking_lot::Mutex;
 use store::{Bucket, Budget, Gate};
@@ -88,7 +92,7 @@ impl Dice {
     }
 }
 
-/// The simulated wall clock. A process runs one seed.
+/// The true time, which no process knows. A process runs one seed.
 fn now_us() -> u64 {
     static BEGAN: OnceLock<Instant> = OnceLock::new();
     1_000_000 + BEGAN.get_or_init(Instant::now).elapsed().as_micros() as u64
@@ -115,17 +119,29 @@ pub fn lose_and_restore(seed: u64) -> Restores {
 async fn simulate(dice: Dice) -> Restores {
     let report = Arc::new(Mutex::new(Restores::default()));
     let (mut bucket, mut second) = (Bucket::of_seed(), Bucket::of_seed());
+    clocks::disturb(&dice);
     let mut cluster = Cluster::start(&dice, &bucket, Ledger::default()).await;
+    let mut has_retention = false;
     // Old clusters go on until the end.
     let mut old_clusters = Vec::new();
     for _ in 0..dice.between(1, 2) {
         let ways = [Way::Archive, Way::Archive, Way::Archive, Way::Survivor, Way::PromoteBackup, Way::CopyBackup];
         let way = ways[dice.between(0, 5) as usize];
         let uses_backup = matches!(way, Way::PromoteBackup | Way::CopyBackup);
+        let completed = Arc::new(Mutex::new(Completed::default()));
         let backing_up = uses_backup.then(|| {
-            let (gate, report) = (cluster.shared.gate.clone(), report.clone());
-            tokio::spawn(back_up(dice.clone(), (bucket.clone(), second.clone()), gate, report))
+            let backups = Backups {
+                dice: dice.clone(),
+                cluster: cluster.shared.clone(),
+                source: bucket.clone(),
+                target: second.clone(),
+                has_retention,
+                completed: completed.clone(),
+                report: report.clone(),
+            };
+            tokio::spawn(backups.run())
         });
+        has_retention |= uses_backup;
         let shown = Arc::new(Mutex::new(None));
         let standby = uses_backup.then(|| {
             tokio::spawn(standby::follow(
@@ -171,7 +187,12 @@ async fn simulate(dice: Dice) -> Restores {
                 Source::Backup(backups.clone(), None)
             }
         };
+        let completed = completed.lock().clone();
         if uses_backup {
+            let listed = backups.list().await.expect("a catalog");
+            for id in &completed.on_demand {
+                assert!(listed.iter().any(|record| record.id == *id), "backup {id} was deleted within the retention");
+            }
             verify_objects(&backups, None, &Progress::default()).await.expect("the newest backup is whole");
             bucket = if way == Way::PromoteBackup { second.clone() } else { Bucket::of_seed() };
             second = Bucket::of_seed();
@@ -185,11 +206,16 @@ async fn simulate(dice: Dice) -> Restores {
         let summary = restore(&dice, &bucket, &source, &report).await;
         tracing::info!(?summary, "restored");
         let promised_us = match way {
-            Way::Archive => summary.time_us.max(disaster_us.saturating_sub(MAX_LAG_US)),
+            Way::Archive => true_time_us(summary.time_us).max(disaster_us.saturating_sub(MAX_LAG_US)),
             Way::Survivor => disaster_us,
-            Way::PromoteBackup | Way::CopyBackup => summary.time_us,
+            Way::PromoteBackup | Way::CopyBackup => true_time_us(summary.time_us),
         };
         let (restored, _) = RecoveryObject::read(&plain(&bucket)).await.expect("a store").expect("a restored one");
+        for BranchSummary { branch, .. } in &summary.branches {
+            let backed_up = completed.ends.get(branch).copied().unwrap_or_default();
+            let kept = restored.point.state.end(*branch);
+            assert!(backed_up <= kept, "branch {branch} was backed up to {backed_up}, and is restored to {kept}");
+        }
         if let Some((branch, end)) = *shown.lock()
             && summary.branches.iter().any(|restored| restored.branch == branch)
         {
@@ -243,32 +269,13 @@ fn budget(dice: &Dice, percent: u64, most_requests: u64) -> Budget {
     Arc::new(Mutex::new(dice.percent(percent).then(|| dice.between(0, most_requests))))
 }
 
-/// Backs up again and again, in processes that may be killed.
-async fn back_up(dice: Dice, (from, to): (Bucket, Bucket), gate: Gate, report: Arc<Mutex<Restores>>) {
-    loop {
-        let budget = budget(&dice, 60, 120);
-        let source = Stores::single(from.client(&dice, &gate, budget.clone()));
-        let backups = BackupStore::new(to.client(&dice, &gate, budget.clone()), dice.next());
-        let mut writer = BackupWriter::new(source, backups, Duration::from_secs(3_600));
-        for _ in 0..dice.between(1, 8) {
-            sleep(dice.between(100, 2_000)).await;
-            match writer.run(BackupKind::Continuous, now_us(), &Progress::default()).await {
-                // Refused: before the first recovery point, and after the second store has been promoted.
-                Ok(_) | Err(BackupError::Refused(_)) => {}
-                Err(_) if *budget.lock() == Some(0) => report.lock().interrupted += 1,
-                Err(error) => panic!("a backup fails: {error}"),
-            }
-        }
-    }
-}
-
 /// Repeats a restore until one is not killed.
 async fn restore(dice: &Dice, bucket: &Bucket, source: &Source, report: &Mutex<Restores>) -> Summary {
     let mut was_replaced = false;
     loop {
         let budget = budget(dice, 50, 150);
         let target = Stores::single(bucket.client(dice, &Gate::open(), budget.clone()));
-        let renewal = Renewal { identity: dice.uuid(), archive: dice.next(), now_us: now_us() };
+        let renewal = Renewal { identity: dice.uuid(), archive: dice.next(), now_us: Process::Ctl.clock_us() };
         let restored = async { Restore::plan(target, source.clone()).await?.run(renewal, &Progress::default()).await };
         match restored.await {
             Ok(summary) => return summary,

@@ -15,9 +15,10 @@ use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 use parking_lot::Mutex;
 
+use super::clocks::Process;
 use super::cluster::Shared;
 use super::store::{Bucket, Budget, Gate};
-use super::{Dice, Restores, now_us, sleep};
+use super::{Dice, Restores, sleep};
 
 /// Runs until it is dropped. `shown` is the branch, and the position in its stream that has been read.
 pub async fn follow(
@@ -41,7 +42,7 @@ pub async fn follow(
         buffer_bytes,
         frozen_bytes: buffer_bytes * dice.between(1, 15) as usize,
         page_cache_bytes: if dice.percent(50) { 0 } else { 1 << 20 },
-        clock: WallClock::new(now_us),
+        clock: WallClock::new(|| Process::Standby.clock_us()),
         ..PageServerConfig::new(MAIN_BRANCH, 64 << 20)
     };
     let follower = Follower::new(backups, &name, config);
