@@ -65,7 +65,7 @@ async fn drill(directory: &Path, bucket: &str, options: &str) {
     query(address, "UPDATE t SET v = 'xy' WHERE n = 0");
     back_up();
     wait_for("the regional standby", || query(regional.address("psql"), SUM) == "5001|8000002");
-    run(&format!("ctl backup delete 1 --yes {options} {backups}"));
+    run(&format!("ctl backup delete 1 --purge --yes {options} {backups}"));
     run(&format!("ctl backup verify {options} {backups}"));
     drop((regional, standby, second, cluster));
 

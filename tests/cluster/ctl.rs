@@ -181,7 +181,13 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     let backup = ctl.run("backup create")["backupId"].clone();
     assert_eq!(ctl.read("backup list", "on demand")["backups"][0]["id"], backup);
     assert_eq!(ctl.run("backup verify")["state"], "SUCCEEDED");
+    assert_eq!(ctl.run("backup retention 30d --yes")["previousRetentionSeconds"], 7 * 86_400);
     ctl.run(&format!("backup delete {backup} --yes"));
+    ctl.run(&format!("backup undelete {backup}"));
+    assert_eq!(ctl.read("backup list", "held")["lastVerification"]["backupId"], backup);
+    ctl.run(&format!("backup hold {backup}"));
+    ctl.run(&format!("backup release {backup}"));
+    ctl.run(&format!("backup delete {backup} --purge --yes"));
     assert_eq!(ctl.run("shard split")["shardCount"], 2);
     ctl.refuses("shard scrub 9", "has no shard 9");
     ctl.refuses("forget cache nothing", "nothing");

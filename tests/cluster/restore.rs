@@ -273,9 +273,16 @@ async fn backups_are_incremental_verified_and_restored() {
     assert!(bytes(0, "copiedBytes") * 20 < bytes(1, "copiedBytes"), "{listed}");
     assert_eq!(api.get("/v1/clusters/dev/archive")["state"], "CURRENT");
     assert_eq!(api.call("POST", "/v1/clusters/dev/disasterRecovery", r#"{"confirm": true}"#).0, 400);
-    let before = files(&path("backups"));
+    // The catalog gets the lease and the outcome.
+    let objects =
+        || files(&path("backups")).into_iter().filter(|(file, _)| !file.ends_with("catalog")).collect::<Vec<_>>();
+    let before = objects();
     assert!(ctl(&["backup", "verify", "--api", &api_url]).contains("is intact"));
-    assert!(files(&path("backups")) == before, "verifying has changed the backup");
+    assert!(objects() == before, "verifying has changed the backup");
+    assert!(ctl(&["backup", "list", "--backup-to", &backups]).contains("passed the last verification"));
+    assert_refused(&["backup", "retention", "90d", "--api", &api_url], "confirm with --yes");
+    ctl(&["backup", "retention", "90d", "--yes", "--api", &api_url]);
+    assert!(ctl(&["backup", "retention", "--backup-to", &backups]).contains("kept for 90d"));
 
     let is_layer = |(path, _): &&(PathBuf, Vec<u8>)| path.parent().is_some_and(|parent| parent.ends_with("layers"));
     let (layer, sound) = before.iter().filter(is_layer).max_by_key(|(_, bytes)| bytes.len()).expect("there is a layer");

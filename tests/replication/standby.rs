@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use alluvium_backup::{BackupKind, BackupStore, BackupWriter, Progress, Stores};
 use alluvium_cluster::write_stop::WriteStop;
 use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::master_key_text;
 
@@ -81,8 +81,8 @@ impl Backups {
 
     /// Makes one with the newest layers, as the first backup of a process has them.
     async fn make(&self) {
-        let mut writer = BackupWriter::new(self.source.clone(), self.store.clone(), Duration::from_secs(3600));
-        writer.run(BackupKind::Continuous, 0, &Progress::default()).await.expect("a backup");
+        let mut writer = BackupWriter::new(self.source.clone(), self.store.clone());
+        writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.expect("a backup");
     }
 
     /// Makes one that has all commits of a running cluster.
@@ -126,7 +126,7 @@ async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
         backups.make().await;
     }
     // That deletes every object that the newest backup does not need.
-    backups.store.delete(backups.store.list().await.expect("a catalog")[0].id).await.expect("it is deleted");
+    backups.store.purge(backups.store.list().await.expect("a catalog")[0].id).await.expect("it is deleted");
     signal(standby.id(), libc::SIGCONT);
     wait_for_rows(address, COUNT, "3000");
     assert!(session.query_one(COUNT, &[]).await.is_err(), "the replica has not started again");

@@ -8,6 +8,7 @@ use alluvium_backup::{
 };
 use alluvium_control::admin::DisasterRecovery;
 use alluvium_logstore::survivor::Survivor;
+use alluvium_logstore::time::WallTime;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -112,9 +113,9 @@ pub struct RecoveryArguments {
     http: HttpArguments,
 }
 
-/// A time in microseconds since 1970, to the millisecond.
-pub fn time(us: u64) -> String {
-    jiff::Timestamp::from_microsecond(us as i64).map_or_else(message, |time| format!("{time:.3}"))
+/// A time to the millisecond.
+pub fn time(time: WallTime) -> String {
+    jiff::Timestamp::from_microsecond(time.to_unix_us().cast_signed()).map_or_else(message, |time| format!("{time:.3}"))
 }
 
 /// The log in a data directory, which stays locked for as long as the first value lives.
@@ -196,6 +197,18 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
         };
     }
     let from = source_options(&arguments)?;
+    // A dry run without --verify reads little, and changes nothing.
+    let Some(url) = arguments.from.as_ref().filter(|_| arguments.verify || !arguments.dry_run) else {
+        return recover(arguments, &from, output).await;
+    };
+    let lease = open_backups(&from, url)?.lease(arguments.backup).await;
+    let lease = lease.map_err(|error| format!("{error}. Nothing was changed."))?;
+    let arguments = RecoveryArguments { backup: Some(lease.backup()), ..arguments };
+    lease.during(recover(arguments, &from, output)).await
+}
+
+/// [`run`] on the stores themselves. `from` are the options of the source.
+async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Output) -> Result<(), String> {
     let log = match arguments.survivor.as_deref().or(arguments.from_dev.as_deref()) {
         Some(directory) => Some(open_log(directory, &from.encryption).await?),
         None => None,
@@ -206,13 +219,13 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
             Source::Directory(from.open(&url)?, survivor.clone())
         }
         (Some((_, survivor)), None, _) => Source::Survivor(survivor.clone()),
-        (None, _, Some(url)) => Source::Backup(open_backups(&from, url)?, arguments.backup),
+        (None, _, Some(url)) => Source::Backup(open_backups(from, url)?, arguments.backup),
         (None, _, None) => arguments.backup.map_or(Source::Own, Source::OwnBackup),
     };
     let target = arguments.stores.open_checked().await?;
     if let Some(url) = &arguments.repair_from {
         check_log_is_down(&arguments).await?;
-        let backups = open_backups(&from, url)?;
+        let backups = open_backups(from, url)?;
         for key in repair_archive(&target.archive, &backups).await.map_err(message)? {
             output.note(format!("Object {key:?} is repaired from the backup."));
         }
@@ -295,10 +308,10 @@ pub fn describe(summary: &Summary, output: Output) {
         None if summary.uses_survivor => "The log on disk".to_owned(),
         None => "The archive".to_owned(),
     };
-    output.note(format!("{origin} has the commits up to {}:", time(summary.time_us)));
+    output.note(format!("{origin} has the commits up to {}:", time(summary.time)));
     output.note(format!("  {:<24} {:>17}  last commit", "branch", "end of the log"));
     for branch in &summary.branches {
-        let last_commit = branch.last_commit_us.map_or_else(|| "none".to_owned(), time);
+        let last_commit = branch.last_commit.map_or_else(|| "none".to_owned(), time);
         output.note(format!("  {:<24} {:>17}  {last_commit}", branch.name, branch.end_lsn.to_string()));
     }
 }

@@ -4,7 +4,6 @@
 
 mod api;
 mod backup;
-mod backup_inspect;
 mod branch;
 mod console;
 mod disaster_recovery;
@@ -95,7 +94,7 @@ enum CtlCommand {
     ///
     /// Before a change that removes something, the command lists it and asks for confirmation.
     Retention(retention::RetentionArguments),
-    /// Creates, lists, verifies and deletes backups.
+    /// Creates, lists, verifies, holds and deletes backups, and sets their retention.
     ///
     /// With --backup-to, the command works on the object stores directly and needs no running cluster.
     Backup(Box<backup::BackupCommandArguments>),

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::api::{Api, HttpArguments, list};
 use super::disaster_recovery::{describe, warn_of_flows};
 use super::output::{Consent, Output, cell, message, size, with_progress};
-use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
+use crate::options::backup::{BackupS3Arguments, now, open_backups, renewal};
 use crate::options::log::SecretOptions;
 use crate::options::remote::ClusterArguments;
 use crate::options::size::parse_duration;
@@ -129,10 +129,9 @@ pub async fn status(arguments: &StatusArguments, output: Output) -> Result<(), S
         println!("state          {}", cell(&standby["state"]));
         println!("backup         {}", cell(&standby["backup"]));
         println!("commits up to  {}", cell(&standby["recovery_time"]));
-        println!(
-            "lag            {}",
-            standby["lag_seconds"].as_f64().map_or_else(String::new, |lag| format!("{lag:.1} s"))
-        );
+        let remark = if standby["lag_is_measured"] == true { "" } else { " (estimated by wall clocks)" };
+        let lag = standby["lag_seconds"].as_f64().map(|lag| format!("{lag:.1} s{remark}"));
+        println!("lag            {}", lag.as_deref().unwrap_or("unknown"));
         println!("to replay      {}", size(&standby["replay_bytes"]));
         list(standby, "reasons")
             .iter()
@@ -234,7 +233,7 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
         };
         if forced("fence the old store", within(limit, fencing.fence()).await)? {
             output.note(FENCED);
-            let copied = within(limit, fencing.back_up(shell::clock_since_1970(), &Progress::default())).await;
+            let copied = within(limit, fencing.back_up(now(), &Progress::default())).await;
             forced("copy the last archived commits", copied)?;
         }
     }
@@ -275,13 +274,13 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     )?;
     if is_fenced {
         output.note("The old store was fenced before. If `promote` did that, its log's last commits may be lost.");
-        with_progress("copied", &progress, fencing.back_up(shell::clock_since_1970(), &progress)).await?;
+        with_progress("copied", &progress, fencing.back_up(now(), &progress)).await?;
         let least = fencing.state().await.map_err(message)?;
         drop(fencing);
         return complete(promotion, &least, output).await;
     }
     // While clients still write, so that the last backup has little to do.
-    with_progress("copied", &progress, fencing.warm_up(shell::clock_since_1970(), &progress)).await?;
+    with_progress("copied", &progress, fencing.warm_up(now(), &progress)).await?;
     output.note("Stopping writes.");
     let mut signals = shell::Signals::listen()?;
     let stop = switchover.stop_writes().await;
@@ -289,7 +288,7 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
         format!("{error}. Writes may be stopped: run the command again, to resume or with --abort.")
     })?;
     let drained = tokio::select! {
-        drained = within(max_pause, switchover.drain(stop, &mut fencing, shell::clock_since_1970(), &progress)) => drained.map_err(message),
+        drained = within(max_pause, switchover.drain(stop, &mut fencing, now(), &progress)) => drained.map_err(message),
         signal = signals.next() => Err(format!("received {signal}")),
     };
     let saved = match drained {

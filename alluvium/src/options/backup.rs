@@ -6,15 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
+use alluvium_cluster::check_address;
 use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::time::WallTime;
 use async_trait::async_trait;
 use clap::Args;
 use uuid::Uuid;
 
+use crate::options::backup_key::KeyCheck;
 use crate::options::remote::Cluster;
 use crate::options::size;
 use crate::options::store::S3Arguments;
-use crate::process::shell;
+use crate::process::{http, shell};
+
+/// Longest text of a standby's metrics.
+const MAX_METRICS_BYTES: usize = 4 << 20;
 
 /// How the store of backups is reached, where that differs from the database's store.
 #[derive(Args, Clone)]
@@ -54,9 +60,10 @@ pub struct BackupTarget {
     #[arg(long, env = "ALLUVIUM_BACKUP_TO", global = true)]
     backup_to: Option<String>,
 
-    /// Age at which backups are deleted, such as 7d or 12h. The newest one is always kept.
-    #[arg(long, env = "ALLUVIUM_BACKUP_RETENTION", default_value = "7d", value_parser = size::parse_duration, global = true)]
-    pub backup_retention: Duration,
+    /// First retention of a database that has none, such as 30d; otherwise its first backup sets 7d. It has no effect later:
+    /// `alluvium ctl backup retention` changes the stored value.
+    #[arg(long, env = "ALLUVIUM_BACKUP_RETENTION", value_parser = size::parse_duration, global = true)]
+    pub backup_retention: Option<Duration>,
 
     #[command(flatten)]
     pub s3: BackupS3Arguments,
@@ -71,12 +78,29 @@ pub struct BackupArguments {
     /// Back up every recovery point as soon as it is archived. The newest backup and one of each hour are kept.
     #[arg(long, env = "ALLUVIUM_BACKUP_CONTINUOUS")]
     backup_continuous: bool,
+
+    /// Interval at which the newest backup is verified, which reads all of it; 0s for never.
+    #[arg(long, env = "ALLUVIUM_BACKUP_VERIFY_EVERY", default_value = "24h", value_parser = size::parse_duration)]
+    backup_verify_every: Duration,
+
+    /// Without --backup-continuous: age at which the newest backup is a problem; 0s for none.
+    #[arg(long, env = "ALLUVIUM_BACKUP_MAX_AGE", default_value = "26h", value_parser = size::parse_duration)]
+    backup_max_age: Duration,
+
+    /// Admin addresses (host:port,host:port) of the regional standbys. One that is behind is then a problem of the cluster.
+    #[arg(long, env = "ALLUVIUM_STANDBY_ADDRESS", value_delimiter = ',', value_parser = check_address)]
+    standby_address: Vec<String>,
 }
 
 /// The wall clock and fresh random values.
 #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
 pub fn renewal() -> Renewal {
-    Renewal { identity: Uuid::new_v4(), archive: rand::random(), now_us: shell::clock_since_1970() }
+    Renewal { identity: Uuid::new_v4(), archive: rand::random(), now: now() }
+}
+
+/// The wall clock of this process.
+pub fn now() -> WallTime {
+    WallTime::from_unix_us(shell::clock_since_1970())
 }
 
 /// Opens a store of backups for reading: nothing is asked or written.
@@ -102,6 +126,9 @@ impl BackupArguments {
         cluster: Option<Cluster>,
     ) -> Result<Arc<Service>, String> {
         let Some(url) = self.target.url() else {
+            if !self.standby_address.is_empty() {
+                return Err("--standby-address needs --backup-to".to_owned());
+            }
             return match self.backup_continuous {
                 true => Err("--backup-continuous needs --backup-to".to_owned()),
                 false => Ok(Service::new(clients, stores, None, Arc::new(ChildInspector { backups: None, cluster }))),
@@ -113,15 +140,19 @@ impl BackupArguments {
         let s3 = self.target.s3.or(store_s3);
         let store = open_backups(&s3, url)?;
         s3.check_in_background(url, store.objects().clone());
-        let (retention, is_continuous) = (self.target.backup_retention, self.backup_continuous);
-        let backups = Backups { url: url.to_owned(), store, retention, is_continuous };
-        let service = Service::new(
-            clients,
-            stores,
-            Some(backups),
-            Arc::new(ChildInspector { backups: Some((url.to_owned(), s3)), cluster }),
-        );
-        tokio::spawn(service.clone().follow());
+        let key_check = KeyCheck::new(s3.encryption.clone(), url, store.objects().clone());
+        let backups = Backups {
+            url: url.to_owned(),
+            store,
+            initial_retention: self.target.backup_retention,
+            is_continuous: self.backup_continuous,
+            verify_every: Some(self.backup_verify_every).filter(|interval| !interval.is_zero()),
+            max_age: Some(self.backup_max_age).filter(|age| !age.is_zero()),
+            standbys: self.standby_address.clone(),
+        };
+        let inspector = ChildInspector { backups: Some((url.to_owned(), s3, key_check)), cluster };
+        let service = Service::new(clients, stores, Some(backups), Arc::new(inspector));
+        tokio::spawn(service.clone().run());
         Ok(service)
     }
 }
@@ -131,9 +162,9 @@ pub fn without_stores(clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>)) ->
     Service::new(clients, None, None, Arc::new(ChildInspector { backups: None, cluster: None }))
 }
 
-/// Opens backups in a child process, whose tiers then share neither memory nor metrics with this one's.
+/// Opens backups in a child process, which reads the key anew, and whose tiers share neither memory nor metrics with this one's.
 struct ChildInspector {
-    backups: Option<(String, S3Arguments)>,
+    backups: Option<(String, S3Arguments, KeyCheck)>,
     /// `None`: the log is in this process.
     cluster: Option<Cluster>,
 }
@@ -150,7 +181,7 @@ impl Inspector for ChildInspector {
     async fn inspect(&self, id: u64) -> Result<(), BackupError> {
         let failed =
             |error: std::io::Error| BackupError::Unavailable(format!("cannot run the backup verification: {error}"));
-        let (url, s3) = self.backups.as_ref().expect("only a service with a store of backups verifies");
+        let (url, s3, _) = self.backups.as_ref().expect("only a service with a store of backups verifies");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);
         command.args(["--backup-endpoint", s3.store_endpoint.as_deref().unwrap_or_default()]);
@@ -166,7 +197,25 @@ impl Inspector for ChildInspector {
             return Ok(());
         }
         let said = String::from_utf8_lossy(&output.stderr);
-        Err(BackupError::Damaged(said.lines().last().map_or_else(|| output.status.to_string(), str::to_owned)))
+        let reason = said.lines().last().map(|line| line.strip_prefix("alluvium: ").unwrap_or(line));
+        Err(BackupError::Damaged(reason.map_or_else(|| output.status.to_string(), str::to_owned)))
+    }
+
+    async fn check_key(&self, is_forced: bool) -> Result<(), BackupError> {
+        let (_, _, key_check) = self.backups.as_ref().expect("only a service with a store of backups checks its key");
+        key_check.run(is_forced).await
+    }
+
+    /// The metrics need no token, so none is sent to another region.
+    async fn fetch_metrics(&self, address: &str) -> Result<String, String> {
+        let secret = self.cluster.as_ref().map(|cluster| cluster.secret.clone()).unwrap_or_default();
+        let request = http::to_tier(&secret, reqwest::Method::GET, address, "/metrics")?;
+        let (status, body) = http::send(request, MAX_METRICS_BYTES).await?;
+        if status.is_success() {
+            Ok(String::from_utf8_lossy(&body).into_owned())
+        } else {
+            Err(format!("HTTP {status}"))
+        }
     }
 
     fn renewal(&self) -> Renewal {

@@ -115,8 +115,13 @@ impl EncryptionArguments {
         }
     }
 
+    /// The same options, whose [`EncryptionArguments::masters`] reads the keys anew.
+    pub fn unread(&self) -> EncryptionArguments {
+        EncryptionArguments { loaded: Arc::default(), ..self.clone() }
+    }
+
     /// Whether the keys come from a command.
-    pub(super) fn has_command(&self) -> bool {
+    pub fn has_command(&self) -> bool {
         self.encryption_key_command.as_ref().is_some_and(|command| !command.is_empty())
     }
 

@@ -5,6 +5,7 @@ pub mod archive;
 pub mod autovacuum;
 pub mod backpressure;
 pub mod backup;
+mod backup_key;
 pub mod certificates;
 pub mod encryption;
 pub mod exports;

@@ -10,6 +10,7 @@ use alluvium_cluster::{Computes, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
 use alluvium_control::status::{self, Assignment, ClusterStatus, RegionalStandbyStatus, StatusSource};
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::config::WallClock;
@@ -196,12 +197,15 @@ impl StatusSource for StandbyTiers {
         if found.state == FollowerState::Starting && status.reasons.is_empty() {
             status.reasons.push("no backup has been read yet".to_owned());
         }
-        let time = |us: u64| jiff::Timestamp::from_microsecond(us.cast_signed()).ok().map(|time| format!("{time:.3}"));
+        let time = |time: WallTime| {
+            jiff::Timestamp::from_microsecond(time.to_unix_us().cast_signed()).ok().map(|time| format!("{time:.3}"))
+        };
         let regional_standby = Some(RegionalStandbyStatus {
             state: found.state.name().to_owned(),
             backup: found.backup,
-            recovery_time: found.recovery_us.and_then(time),
+            recovery_time: found.recovery_time.and_then(time),
             lag_seconds: found.lag.map(|lag| lag.as_secs_f64()),
+            lag_is_measured: found.is_lag_measured,
             replay_bytes: found.replay_bytes,
         });
         ClusterStatus { regional_standby, ..status }

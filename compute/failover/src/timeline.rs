@@ -24,7 +24,7 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         match Lineage::read(metadata).await {
-            Ok(now) if (now.timeline, now.restored_us) != (own.timeline, own.restored_us) => {
+            Ok(now) if (now.timeline, now.restored) != (own.timeline, own.restored) => {
                 let timeline = now.timeline;
                 return format!(
                     "the database was restored as timeline {timeline}: restart this compute node to join it"

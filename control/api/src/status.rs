@@ -35,8 +35,10 @@ pub struct RegionalStandbyStatus {
     pub backup: Option<u64>,
     /// The commits that were acknowledged before this time have been replayed (RFC 3339).
     pub recovery_time: Option<String>,
-    /// The time since then. It also grows while the first region is idle.
+    /// The age of the oldest commit that it may lack. It also grows while the first region is idle.
     pub lag_seconds: Option<f64>,
+    /// Whether the lag was measured without wall clocks. Otherwise it is an estimate, which `alluvium.max_lag` does not accept.
+    pub lag_is_measured: bool,
     /// Log of that backup that has not been replayed, in bytes.
     pub replay_bytes: u64,
 }

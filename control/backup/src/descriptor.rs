@@ -1,7 +1,7 @@
 //! A backup's descriptor: its image, and every object that belongs to it with size and checksum.
 //!
 //! ```text
-//! magic "ALBK" · version u8 = 3 · part* · crc32 of the object's key and everything before
+//! magic "ALBK" · version u8 = 4 · part* · crc32 of the object's key and everything before
 //! part: length u32 · bytes
 //! ```
 //!
@@ -20,7 +20,7 @@ use crate::image::Image;
 use crate::record::BackupRecord;
 
 const MAGIC: [u8; 4] = *b"ALBK";
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 
 /// A layer, or a piece of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

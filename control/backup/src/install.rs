@@ -3,12 +3,15 @@
 //! Processes of the old cluster may still run. Every name that they could hand out again is left behind: the new timeline has its
 //! own archive, identity, generations, epochs, metadata versions and branch numbers.
 
+use std::time::Duration;
+
 use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, Piece,
     RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key, range_key,
 };
 use alluvium_logstore::state_machine::BranchState;
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::record::HorizonRecord;
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
 use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
@@ -29,7 +32,7 @@ const SKIPPED_EPOCHS: u64 = 1_000_000;
 const SKIPPED_ENTRIES: u64 = 1 << 36;
 const SKIPPED_BRANCHES: u64 = 1_000;
 /// A branch or restore point that has expired, or would within this time after a restore, loses its expiry.
-const EXPIRY_MARGIN_US: u64 = 24 * 3_600_000_000;
+const EXPIRY_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The random values and the time of one attempt to restore. No two attempts may have the same values.
 #[derive(Clone, Copy, Debug)]
@@ -38,8 +41,8 @@ pub struct Renewal {
     pub identity: Uuid,
     /// Names the new archive, and the new log if it comes from a backup.
     pub archive: u64,
-    /// Wall clock in microseconds since 1970 UTC.
-    pub now_us: u64,
+    /// The caller's wall clock.
+    pub now: WallTime,
 }
 
 /// Whether the holder of `epoch` is the first primary of its branch, or the first one since a restore: it has replaced no other.
@@ -64,7 +67,7 @@ pub(crate) async fn install(
 ) -> Result<(), BackupError> {
     let archive = ArchiveId(renewal.archive);
     target.archive.put(&alluvium_logstore::archive::identity_key(archive), archive.encode()).await?;
-    let mut point = RecoveryPoint { lineage, time_us: image.point.time_us, ..RecoveryPoint::default() };
+    let mut point = RecoveryPoint { lineage, time: image.point.time, ..RecoveryPoint::default() };
     for (stream, from, end) in image.tails().await? {
         point.ranges.insert(stream, copy_tail(log, (stream, from, end), &target.archive, archive).await?);
     }
@@ -132,14 +135,13 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
         let horizon = HorizonRecord { generation: point.lineage.first_generation(), lsn: manifest.horizon };
         directory.change_horizon(manifest.branch, manifest.shard, &|_| Ok(Some(horizon))).await?;
     }
-    let margin = alluvium_logstore::time::WallTime::from_unix_us(renewal.now_us.saturating_add(EXPIRY_MARGIN_US));
-    alluvium_cluster::cancel_expiries(&*metadata, margin).await.map_err(|error| {
+    alluvium_cluster::cancel_expiries(&*metadata, renewal.now.after(EXPIRY_MARGIN)).await.map_err(|error| {
         BackupError::Damaged(format!("cannot cancel the expiry of restored branches and restore points: {error}"))
     })?;
     let held = alluvium_cluster::hold_restored_history(&*metadata, &directory).await;
     held.map_err(|error| BackupError::Damaged(format!("cannot hold the history of restored branches: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
-    events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
+    events::record(&*metadata, renewal.now.to_unix_us(), Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())
 }
 

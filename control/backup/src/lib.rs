@@ -23,6 +23,9 @@
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
+//! - Backups are ordered by their recovery points' timeline and index, and lag is measured by positions (`region/lag.rs`). A wall clock
+//!   chooses no backup. It ends a period only together with a second clock (`catalog/lifetime.rs`).
+//! - The retention is state of the database (`catalog/retention.rs`). An option gives only its first value.
 //! - Beside continuous backups, a backup also has the log since the one before, so that a regional standby (`region`) meets no gap.
 //! - Damage outside a shard is a `alluvium_storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
 //!   the metadata map, and the cluster's monitor turns reports into events and problems.
@@ -54,13 +57,16 @@ mod scrub_tests;
 mod tests;
 
 use alluvium_storage::object::ObjectStore;
-pub use catalog::BackupStore;
+pub use catalog::{
+    BackupStore, DeletedBackup, FIRST_RETENTION, Lease, Listing, RECOVERABLE_FOR, Removal, RetentionChange,
+    Verification, describe_period, ignored_retention,
+};
 pub use copy::Progress;
 pub use error::BackupError;
 pub use install::{Renewal, is_first_epoch};
 pub use record::{BackupKind, BackupRecord};
 pub use restore::{BranchSummary, Restore, Source, Summary};
-pub use service::{Backups, Inspector, Job, JobKind, Service};
+pub use service::{Backups, Inspector, Job, JobKind, Readiness, Service, StandbyReport};
 pub use status::{ArchiveStatus, archive_status, confirm_no_leader, refuse_running_log, wait_until_archived};
 pub use verify::{repair_archive, verify_for_restore, verify_objects};
 pub use writer::BackupWriter;

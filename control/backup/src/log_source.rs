@@ -78,8 +78,8 @@ impl LogSource {
             let positions = (committed.end(stream), found.end_lsn);
             trusted.insert(stream, last_batch_start(survivor, &snapshot, stream, positions)?);
         }
-        let time_us = archived.map_or(0, |point| point.time_us);
-        let point = RecoveryPoint { lineage: lineage.unwrap_or_default(), time_us, state, ranges };
+        let time = archived.map(|point| point.time).unwrap_or_default();
+        let point = RecoveryPoint { lineage: lineage.unwrap_or_default(), time, state, ranges };
         Ok(LogSource { point, trusted, archive: archive.clone(), survivor: Some(survivor.clone()) })
     }
 

@@ -10,6 +10,7 @@ use alluvium_logstore::archive::{
 };
 use alluvium_logstore::client::{LogChunk, LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::survivor::Survivor;
+use alluvium_logstore::time::WallTime;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
@@ -32,12 +33,12 @@ use crate::memory_metadata::MemoryMetadata;
 use crate::*;
 
 const HOUR_US: u64 = 3_600_000_000;
-const RENEWAL: Renewal = Renewal { identity: Uuid::max(), archive: 7, now_us: 1_000 * HOUR_US };
+const RENEWAL: Renewal = Renewal { identity: Uuid::max(), archive: 7, now: WallTime::from_unix_us(1_000 * HOUR_US) };
 /// The end of the database's log.
-const END: Lsn = Lsn(8);
+pub(crate) const END: Lsn = Lsn(8);
 
 /// The store of a database whose log is all in one layer. `keys` are added to its metadata map.
-async fn database(keys: &[(&str, Value)]) -> Stores {
+pub(crate) async fn database(keys: &[(&str, Value)]) -> Stores {
     let store = ObjectStore::memory(RetryPolicy::none());
     let mut state = LogState::default();
     state.streams.entry(MAIN_BRANCH).or_default().end_lsn = END;
@@ -57,7 +58,7 @@ async fn database(keys: &[(&str, Value)]) -> Stores {
 }
 
 /// Replaces the database's layer, as compaction does.
-async fn set_layer(store: &ObjectStore, number: u64) {
+pub(crate) async fn set_layer(store: &ObjectStore, number: u64) {
     set_layers(store, number..number + 1).await;
 }
 
@@ -80,22 +81,21 @@ async fn set_layers(store: &ObjectStore, numbers: std::ops::Range<u64>) {
 }
 
 /// Makes a backup as a new process would, and returns its number.
-async fn back_up(source: &Stores, target: &ObjectStore, writer: u64) -> u64 {
-    let mut writer =
-        BackupWriter::new(source.clone(), BackupStore::new(target.clone(), writer), Duration::from_secs(1));
-    writer.run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap().id
+pub(crate) async fn back_up(source: &Stores, target: &ObjectStore, writer: u64) -> u64 {
+    let mut writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), writer));
+    writer.run(BackupKind::OnDemand, WallTime::default(), &Progress::default()).await.unwrap().id
 }
 
-async fn restore(target: &Stores, source: Source) -> Result<Summary, BackupError> {
+pub(crate) async fn restore(target: &Stores, source: Source) -> Result<Summary, BackupError> {
     Restore::plan(target.clone(), source).await?.run(RENEWAL, &Progress::default()).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_continuous_backup_does_not_wait_for_new_layers() {
     let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
-    let mut writer = BackupWriter::new(source.clone(), backups.clone(), Duration::from_secs(1));
+    let mut writer = BackupWriter::new(source.clone(), backups.clone());
     let layer_of = async |writer: &mut BackupWriter, kind| {
-        let id = writer.run(kind, 0, &Progress::default()).await.unwrap().id;
+        let id = writer.run(kind, WallTime::default(), &Progress::default()).await.unwrap().id;
         verify_objects(&backups, Some(id), &Progress::default()).await.unwrap();
         backups.open(Some(id), false).await.unwrap().1.image.layers()[0].name.sequence
     };
@@ -144,10 +144,10 @@ async fn a_backup_has_a_bounded_amount_of_log_for_a_standby_alone() {
     let most = crate::writer::MAX_BRIDGE_BYTES;
     for (bytes, begin) in [(most, Some(END)), (most + 1, None)] {
         let (source, backups) = (database(&[]).await, BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1));
-        let mut writer = BackupWriter::new(source.clone(), backups.clone(), Duration::from_secs(1));
-        writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+        let mut writer = BackupWriter::new(source.clone(), backups.clone());
+        writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap();
         append_and_flush(&source.objects, bytes).await;
-        let record = writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+        let record = writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap();
         let point = backups.open(Some(record.id), false).await.unwrap().1.image.point;
         assert_eq!(point.state.end(MAIN_BRANCH), END.advance(bytes));
         assert_eq!(point.ranges.get(&MAIN_BRANCH).map(|range| range.begin), begin);
@@ -158,7 +158,7 @@ async fn a_backup_has_a_bounded_amount_of_log_for_a_standby_alone() {
 #[tokio::test(start_paused = true)]
 async fn garbage_collection_reads_each_descriptor_once() {
     let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
-    let mut writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1), Duration::from_secs(1));
+    let mut writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1));
     // The first backup stays, as the first of its hour. Each later one replaces the one before.
     let mut layers_after = async |numbers: std::ops::Range<u64>| {
         set_layers(&source.objects, numbers).await;
@@ -166,7 +166,7 @@ async fn garbage_collection_reads_each_descriptor_once() {
         let (soon, later) = (Duration::from_secs(1), crate::writer::COLLECT_EVERY);
         for pause in [soon, soon, later, later] {
             tokio::time::sleep(pause).await;
-            writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap();
+            writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap();
         }
         target.list("branches/1/shards/0/layers").await.unwrap().len()
     };
@@ -186,7 +186,7 @@ async fn the_loser_of_two_restores_does_not_fence_the_winner() {
     restore(&target, Source::Own).await.unwrap();
     assert!(alluvium_logstore::archive::starting_state(&target.archive, 1).await.unwrap().is_some());
     let won = RecoveryObject::read(&target.archive).await.unwrap().unwrap().0;
-    let renewal = Renewal { identity: Uuid::nil(), archive: 8, now_us: RENEWAL.now_us + 1 };
+    let renewal = Renewal { identity: Uuid::nil(), archive: 8, now: RENEWAL.now.after(Duration::from_secs(1)) };
     let outcome = loser.run(renewal, &Progress::default()).await;
     assert!(matches!(&outcome, Err(BackupError::Refused(reason)) if reason.contains("Do not repeat")), "{outcome:?}");
     assert_eq!(RecoveryObject::read(&target.archive).await.unwrap().unwrap().0, won);
@@ -194,7 +194,7 @@ async fn the_loser_of_two_restores_does_not_fence_the_winner() {
 
 #[tokio::test]
 async fn nothing_expires_in_the_first_day_after_a_restore() {
-    let (soon, later) = (RENEWAL.now_us + 23 * HOUR_US, RENEWAL.now_us + 25 * HOUR_US);
+    let (soon, later) = (RENEWAL.now.to_unix_us() + 23 * HOUR_US, RENEWAL.now.to_unix_us() + 25 * HOUR_US);
     let point = |name: &str, expires_us: u64| json!({ "name": name, "branch": 1, "lsn": END.0, "time_us": null, "created_us": 0, "expires_us": expires_us });
     let store = database(&[
         ("branches/expiry/2", json!(HOUR_US)),
@@ -229,10 +229,10 @@ async fn a_backup_adopts_no_object_that_is_being_deleted() {
     let second = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let backups = BackupStore::new(target.clone(), 3);
-        let mut writer = BackupWriter::new(source, backups, Duration::from_secs(1));
-        writer.run(BackupKind::Continuous, 0, &Progress::default()).await.unwrap().id
+        let mut writer = BackupWriter::new(source, backups);
+        writer.run(BackupKind::Continuous, WallTime::default(), &Progress::default()).await.unwrap().id
     };
-    let (deleted, second) = tokio::join!(deleter.delete(first), second);
+    let (deleted, second) = tokio::join!(deleter.purge(first), second);
     deleted.unwrap();
     assert_eq!(verify_objects(&deleter, Some(second), &Progress::default()).await.unwrap().objects, 1);
 }
@@ -244,7 +244,7 @@ async fn a_backup_that_is_collected_during_the_prompt_is_not_restored() {
     let planned = Restore::plan(target.clone(), Source::Own).await.unwrap();
     set_layer(&source.objects, 2).await;
     let second = back_up(&source, &target.objects, 2).await;
-    BackupStore::new(target.objects.clone(), 3).delete(first).await.unwrap();
+    BackupStore::new(target.objects.clone(), 3).purge(first).await.unwrap();
     let outcome = planned.run(RENEWAL, &Progress::default()).await;
     assert!(matches!(outcome, Err(BackupError::NotFound(_))), "{outcome:?}");
     assert_eq!(restore(&target, Source::Own).await.unwrap().backup, Some(second));
@@ -361,8 +361,8 @@ async fn a_damaged_source_is_an_event_and_replaces_no_damaged_copy() {
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
     flip(&source.objects, &key, 20).await;
     let log = MemoryMetadata::of(LogState::default()).0;
-    let writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1), Duration::ZERO);
-    writer.with_log(log.clone()).run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap();
+    let writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1));
+    writer.with_log(log.clone()).run(BackupKind::OnDemand, WallTime::default(), &Progress::default()).await.unwrap();
     let names_it = |bytes: &Bytes| String::from_utf8_lossy(bytes).contains(&key);
     assert!(log.list("").await.unwrap().iter().any(|(_, value)| names_it(&value.bytes)));
 
@@ -377,8 +377,8 @@ async fn a_clock_that_is_ahead_expires_no_backup() {
     let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
     back_up(&source, &target, 1).await;
     let backups = BackupStore::new(target, 2);
-    let mut writer = BackupWriter::new(source, backups.clone(), Duration::from_secs(3600));
-    writer.run(BackupKind::OnDemand, 1_000 * HOUR_US, &Progress::default()).await.unwrap();
+    let mut writer = BackupWriter::new(source, backups.clone());
+    writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await.unwrap();
     assert_eq!(backups.list().await.unwrap().len(), 2);
 }
 
@@ -431,8 +431,8 @@ async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
         restore(&empty, Source::Backup(backups.clone(), Some(first))).await.unwrap();
 
         let (log, begun) = (MemoryMetadata::of(LogState::default()).0, tokio::time::Instant::now());
-        let mut writer = BackupWriter::new(source, backups.clone(), Duration::from_secs(1)).with_log(log.clone());
-        let third = writer.run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap();
+        let mut writer = BackupWriter::new(source, backups.clone()).with_log(log.clone());
+        let third = writer.run(BackupKind::OnDemand, WallTime::default(), &Progress::default()).await.unwrap();
         assert!(begun.elapsed() >= Duration::from_secs(120), "a garbage collection may have been deleting objects");
         assert_eq!(backups.list().await.unwrap(), [listed, vec![third]].concat());
         verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
@@ -465,9 +465,11 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
     truncate(&source.objects, &key, 20).await;
     let log = MemoryMetadata::of(LogState::default()).0;
-    let mut writer = BackupWriter::new(source, BackupStore::new(target, 1), Duration::ZERO).with_log(log.clone());
+    let mut writer = BackupWriter::new(source, BackupStore::new(target, 1)).with_log(log.clone());
     for now_us in 0..2 {
-        assert!(writer.run(BackupKind::Continuous, now_us, &Progress::default()).await.is_err());
+        assert!(
+            writer.run(BackupKind::Continuous, WallTime::from_unix_us(now_us), &Progress::default()).await.is_err()
+        );
     }
     let events = alluvium_cluster::health::events::list(&*log).await.unwrap();
     let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
@@ -491,14 +493,13 @@ async fn a_rebuilt_catalog_lacks_a_backup_that_overlapped_with_a_deletion() {
     let first = back_up(&source, backups.objects(), 1).await;
     let slow = ThrottleConfig { wait_put_per_call: Duration::from_secs(2), ..ThrottleConfig::default() };
     let slow = ObjectStore::new(Arc::new(ThrottledStore::new(objects, slow)), Default::default(), RetryPolicy::none());
-    let (mut writer, progress) =
-        (BackupWriter::new(source, BackupStore::new(slow, 2), Duration::ZERO), Progress::default());
+    let (mut writer, progress) = (BackupWriter::new(source, BackupStore::new(slow, 2)), Progress::default());
     // While the descriptor of backup 2 is written.
     let deletion = async {
         tokio::time::sleep(Duration::from_secs(3)).await;
-        backups.delete(first).await.unwrap();
+        backups.purge(first).await.unwrap();
     };
-    let last = tokio::join!(writer.run(BackupKind::Continuous, 0, &progress), deletion).0.unwrap();
+    let last = tokio::join!(writer.run(BackupKind::Continuous, WallTime::default(), &progress), deletion).0.unwrap();
     backups.objects().delete("backup/catalog").await.unwrap();
     assert_eq!((last.id, backups.list().await.unwrap()), (3, vec![last]));
 }
@@ -540,6 +541,14 @@ impl MetadataClient for SilentLog {
 impl Inspector for SilentLog {
     async fn inspect(&self, _: u64) -> Result<(), BackupError> {
         unreachable!("a recovery inspects no backup")
+    }
+
+    async fn check_key(&self, _: bool) -> Result<(), BackupError> {
+        unreachable!("a recovery opens no store of backups")
+    }
+
+    async fn fetch_metrics(&self, _: &str) -> Result<String, String> {
+        unreachable!("a recovery asks no standby")
     }
 
     async fn confirm_no_leader(&self) -> Result<(), BackupError> {

@@ -7,6 +7,7 @@ use alluvium_logstore::archive::{
     LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence,
 };
 use alluvium_logstore::survivor::Survivor;
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
 use alluvium_pageserver::damage::branch_objects;
@@ -55,8 +56,8 @@ pub struct BranchSummary {
     pub name: String,
     /// The end of its log.
     pub end_lsn: Lsn,
-    /// Wall clock at its last commit, in microseconds since 1970 UTC, if that is known.
-    pub last_commit_us: Option<u64>,
+    /// The primary's clock at its last commit, if that is known.
+    pub last_commit: Option<WallTime>,
     /// Bytes of log beyond the end that the layers prove to have been committed, and that are discarded.
     pub discarded_bytes: u64,
 }
@@ -64,8 +65,8 @@ pub struct BranchSummary {
 /// The outcome of a restore, and what it loses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Commits that were acknowledged before this time are kept, in microseconds since 1970 UTC. Later ones may be lost.
-    pub time_us: u64,
+    /// Commits that were acknowledged before this time of the log's clock are kept. Later ones may be lost.
+    pub time: WallTime,
     /// The backup that is restored.
     pub backup: Option<u64>,
     /// The target ceases to be a store of backups.
@@ -98,6 +99,8 @@ struct Import {
     /// The store that layers are copied from.
     layers: Option<ObjectStore>,
     checksums: BTreeMap<String, u32>,
+    /// The backup was chosen as the newest one, and not by its number.
+    is_newest: bool,
     /// The recovery object that the plan found.
     found: Option<(RecoveryObject, Versioned)>,
 }
@@ -139,7 +142,14 @@ impl Restore {
                 check_pairing(&objects, &log.point).await?;
                 let (image, ahead) = Image::capture(&objects, &log.point, &log.trusted, None).await?;
                 let summary = summarize(&image, &log, &ahead).await?;
-                let import = Import { image, log, layers: Some(objects.clone()), checksums: BTreeMap::new(), found };
+                let import = Import {
+                    image,
+                    log,
+                    layers: Some(objects.clone()),
+                    checksums: BTreeMap::new(),
+                    is_newest: false,
+                    found,
+                };
                 Restore::import(target, import, &objects, summary).await
             }
         }
@@ -179,7 +189,11 @@ impl Restore {
         id: Option<u64>,
         copies: Option<bool>,
     ) -> Result<Restore, BackupError> {
-        let (record, descriptor) = backups.open(id, copies.is_none()).await?;
+        let (record, mut descriptor) = backups.open(id, copies.is_none()).await?;
+        // The restored database gets the present retention, which may be longer than that of an old backup.
+        if let Some(retention) = backups.last_seen().retention {
+            retention.put_into(&mut descriptor.image.point.state)?;
+        }
         verify_suspects(backups, &record, &descriptor).await?;
         let log = LogSource::archived(backups.objects(), descriptor.image.point.clone());
         let summary = summarize(&descriptor.image, &log, &BTreeMap::new()).await?;
@@ -191,7 +205,7 @@ impl Restore {
             .map(|object| (object.key, object.crc))
             .collect();
         let layers = (copies == Some(true)).then(|| backups.objects().clone());
-        let import = Import { image: descriptor.image, log, layers, checksums, found };
+        let import = Import { image: descriptor.image, log, layers, checksums, is_newest: id.is_none(), found };
         Restore::import(target, import, backups.objects(), summary).await
     }
 
@@ -257,7 +271,7 @@ impl Restore {
         {
             let is_own = match found.stage {
                 Stage::Restoring(attempt) | Stage::Importing(attempt) => attempt == renewal.archive,
-                _ => found.point.lineage.restored_us == renewal.now_us,
+                _ => found.point.lineage.restored == renewal.now,
             };
             if found.fence > fence && !is_own {
                 return Err(superseded());
@@ -272,12 +286,17 @@ impl Restore {
             Steps::Nothing => Ok(summary),
             Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), fence, renewal).await,
             Steps::Import(import) => {
-                let Import { mut image, log, layers, checksums, found } = *import;
+                let Import { mut image, log, layers, checksums, is_newest, found } = *import;
                 if summary.consumes_backups {
                     let backups = BackupStore::new(target.objects.clone(), renewal.archive);
                     backups.close().await?;
                     // The backup may have been collected since the plan. One that is listed now keeps its objects.
-                    backups.open(summary.backup, true).await?;
+                    let (record, _) = backups.open(summary.backup.filter(|_| !is_newest), true).await?;
+                    // The store's other backups are given up, so a newer one must not be passed over.
+                    if Some(record.id) != summary.backup {
+                        let reason = format!("backup {} has become the newest since the plan", record.id);
+                        return Err(BackupError::NotFound(reason));
+                    }
                 }
                 let timeline = found.as_ref().map_or(0, |(found, _)| found.fence).max(image.point.lineage.timeline) + 1;
                 let importing = RecoveryObject {
@@ -289,7 +308,7 @@ impl Restore {
                 if let Some(source) = &layers {
                     copy_layers(&image, &checksums, (source, &target.objects), progress).await?;
                 }
-                let lineage = Lineage { log: renewal.archive, timeline, restored_us: renewal.now_us };
+                let lineage = Lineage { log: renewal.archive, timeline, restored: renewal.now };
                 if summary.continues_flows {
                     handover::continue_flows(&mut image.point, &lineage).await?;
                 }
@@ -311,7 +330,7 @@ async fn identity_of(point: &RecoveryPoint) -> Result<Option<String>, BackupErro
 /// Whether a prepared point came from this image.
 fn is_made_of(prepared: &RecoveryPoint, image: &Image) -> bool {
     let same_end = |branch: BranchId| prepared.state.end(branch) == image.point.state.end(branch);
-    prepared.time_us == image.point.time_us && image.manifests.iter().all(|manifest| same_end(manifest.branch))
+    prepared.time == image.point.time && image.manifests.iter().all(|manifest| same_end(manifest.branch))
 }
 
 /// Refuses a surviving log that a completed restore does not cover: it may be the only copy of its commits.
@@ -421,7 +440,7 @@ async fn run_in_place(
             Err(error) => return Err(error.into()),
         };
         let id = Some(log.point.lineage.log).filter(|id| *id != 0).unwrap_or(renewal.archive);
-        let lineage = Lineage { log: id, timeline, restored_us: renewal.now_us };
+        let lineage = Lineage { log: id, timeline, restored: renewal.now };
         let fence = Some(lineage.first_generation());
         let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, fence).await?;
         let lost_branches = later_branches(&target.objects, &image).await?;
@@ -440,7 +459,7 @@ async fn run_in_place(
 /// Reads the whole log that is not in layers, which checks it, and finds each branch's last commit.
 async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Lsn>) -> Result<Summary, BackupError> {
     let snapshot = image.snapshot().await?;
-    let mut summary = Summary { time_us: image.point.time_us, uses_survivor: log.is_survivor(), ..Summary::default() };
+    let mut summary = Summary { time: image.point.time, uses_survivor: log.is_survivor(), ..Summary::default() };
     for (branch, from, end) in image.tails().await? {
         let record = snapshot.branches.get(&branch).expect("the tails are those of the directory's branches");
         let begin = begin_of(record).0;
@@ -460,14 +479,18 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
                 }
             }
         }
-        if summary.uses_survivor {
-            summary.time_us = summary.time_us.max(last_commit_us.unwrap_or(0));
+        let last_commit = last_commit_us.map(WallTime::from_unix_us);
+        // The time is only shown. The log's positions have decided what is kept.
+        if let Some(time) = last_commit.filter(|_| summary.uses_survivor)
+            && time.trusting_clocks() > summary.time.trusting_clocks()
+        {
+            summary.time = time;
         }
         let end_lsn = end.advance(begin);
         let discarded_bytes = ahead.get(&branch).map_or(0, |reached| reached.0.saturating_sub(end_lsn.0));
         if !record.hidden && record.trashed.is_none() {
             let name = record.name.clone();
-            summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
+            summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit, discarded_bytes });
         }
     }
     Ok(summary)

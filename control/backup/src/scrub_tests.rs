@@ -9,6 +9,7 @@ use alluvium_logstore::archive::{
     ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
 };
 use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore::time::WallTime;
 use alluvium_logstore::{LogStore, LogStoreConfig, findings};
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
@@ -110,7 +111,7 @@ impl Database {
             metadata,
             stores: Stores::single(store.clone()),
             backups: Some(BackupStore::new(backups.clone(), 1)),
-            clock: Box::new(move || ticks.fetch_add(1, Ordering::Relaxed)),
+            clock: Box::new(move || WallTime::from_unix_us(ticks.fetch_add(1, Ordering::Relaxed))),
         };
         let database = Database { scrubber, store, backups, end, _archiver: archiver, log, _directory: directory };
         database.back_up().await;
@@ -119,8 +120,8 @@ impl Database {
 
     async fn back_up(&self) -> u64 {
         let backups = BackupStore::new(self.backups.clone(), 2);
-        let mut writer = BackupWriter::new(self.scrubber.stores.clone(), backups, Duration::from_secs(1));
-        writer.run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap().id
+        let mut writer = BackupWriter::new(self.scrubber.stores.clone(), backups);
+        writer.run(BackupKind::OnDemand, WallTime::default(), &Progress::default()).await.unwrap().id
     }
 
     async fn scrub(&self) -> Vec<Finding> {
@@ -134,7 +135,7 @@ impl Database {
 
     /// The messages of the events about an object, newest first.
     async fn events(&self, object: &str) -> Vec<String> {
-        record_reports(&*self.scrubber.metadata, (self.scrubber.clock)()).await.unwrap();
+        record_reports(&*self.scrubber.metadata, (self.scrubber.clock)().to_unix_us()).await.unwrap();
         let events = alluvium_cluster::health::events::list(&*self.scrubber.metadata).await.unwrap();
         events.into_iter().filter(|event| event.subject == object).map(|event| event.message).collect()
     }
@@ -222,7 +223,7 @@ async fn a_lost_descriptor_is_reported_until_its_advice_is_followed() {
         assert!(matches!(&lasting[..], [one] if one.contains("ctl backup delete 1")), "{lasting:?}");
     }
     database.back_up().await;
-    BackupStore::new(database.backups.clone(), 3).delete(1).await.unwrap();
+    BackupStore::new(database.backups.clone(), 3).purge(1).await.unwrap();
     assert_eq!((database.scrub().await, database.lasting().await), (vec![], vec![]));
 }
 
@@ -281,7 +282,7 @@ async fn a_pass_comes_every_day_whatever_the_restarts() {
             metadata: metadata.clone() as Arc<dyn MetadataClient>,
             stores: Stores::single(store.clone()),
             backups: None,
-            clock: Box::new(move || begun.elapsed().as_micros() as u64),
+            clock: Box::new(move || WallTime::default().after(begun.elapsed())),
         };
         assert!(tokio::time::timeout(Duration::from_secs(5 * 3600), scrubber.run()).await.is_err());
         let is_repaired = !store.get("identity/current").await.unwrap().is_empty();

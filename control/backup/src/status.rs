@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{ArchiveLagRecord, Lineage, RecoveryPointRecord, recoverable_end};
+use alluvium_logstore::archive::{ArchiveLagRecord, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends};
 use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use crate::VOLATILE_PREFIXES;
 use crate::error::BackupError;
+use crate::record::apparent_age;
 
 /// Prefix of the keys of branch records, which end with the branch's number.
 const BRANCHES: &str = "pages/branches/";
@@ -50,23 +52,31 @@ async fn are_archived(metadata: &dyn MetadataClient, ends: &[(BranchId, Lsn)]) -
     Ok(true)
 }
 
-/// Asks the log. `now_us` is the wall clock in microseconds since 1970 UTC.
+/// Asks the log. `now` only tightens the bound of a lag that is within its limit.
 pub async fn archive_status(
     log: &dyn LogClient,
     metadata: &dyn MetadataClient,
-    now_us: u64,
+    now: WallTime,
 ) -> Result<ArchiveStatus, BackupError> {
     let lineage = Lineage::read(metadata).await?;
     let Some(point) = RecoveryPointRecord::read(metadata).await? else {
         return Ok(ArchiveStatus { lineage, ..ArchiveStatus::default() });
     };
-    let (lag_us, problem) = match ArchiveLagRecord::read(metadata).await? {
-        Some(late) => (now_us.saturating_sub(late.since_us), Some(late.reason)),
-        None if are_archived(metadata, &stream_ends(log, metadata).await?).await? => (0, None),
-        // After a pause the point is old, and the commits beyond it are not.
-        None => (now_us.saturating_sub(point.time_us).min(point.max_lag_us), None),
-    };
-    Ok(ArchiveStatus { point: Some(point), lag: Duration::from_micros(lag_us), problem, lineage })
+    if let Some(late) = ArchiveLagRecord::read(metadata).await? {
+        return Ok(ArchiveStatus { point: Some(point), lag: late.lag, problem: Some(late.reason), lineage });
+    }
+    let lengths = log.stream_lengths().await?;
+    let archived = recoverable_ends(metadata).await?;
+    let is_current = lengths.iter().all(|(stream, length)| *length <= archived.get(stream).map_or(0, |end| end.0));
+    // The leader has measured that the lag is within its limit. After a pause the point is old, and the commits beyond it are not.
+    let max_lag = Duration::from_micros(point.max_lag_us);
+    let bound = apparent_age(point.time, now).map_or(max_lag, |age| age.min(max_lag));
+    Ok(ArchiveStatus {
+        point: Some(point),
+        lag: if is_current { Duration::ZERO } else { bound },
+        problem: None,
+        lineage,
+    })
 }
 
 /// Waits until the recovery point has all commits and all metadata from before the call.

@@ -1,17 +1,18 @@
-//! The formats and the retention. Whole restores and backups are tested in the simulator and with processes.
+//! The formats. Whole restores and backups are tested in the simulator and with processes.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
-use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
+use alluvium_logstore::archive::{
+    ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage,
+};
 use alluvium_logstore::client::MetadataValue;
 use alluvium_logstore::state_machine::BranchState;
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{BranchId, Epoch, Lsn, ShardId};
 use bytes::Bytes;
 
-use crate::catalog::Catalog;
 use crate::chunks::{self, KnownChunks};
 use crate::descriptor::{Descriptor, StoredObject};
 use crate::image::Image;
@@ -22,24 +23,28 @@ fn point() -> RecoveryPoint {
     let value = MetadataValue { version: 5, bytes: Bytes::from_static(b"value") };
     let metadata = [("key".to_owned(), value)].into();
     RecoveryPoint {
-        lineage: Lineage { log: 11, timeline: 2, restored_us: 13 },
-        time_us: 17,
+        lineage: Lineage { log: 11, timeline: 2, restored: WallTime::from_unix_us(13) },
+        time: WallTime::from_unix_us(17),
         state: LogState { index: 40, term: 4, streams: [(BranchId(1), stream)].into(), metadata },
         ranges: [(BranchId(1), ArchivedRange { archive: ArchiveId(9), begin: Lsn(1), end: Lsn(900) })].into(),
     }
 }
 
+/// A backup whose index in the log is its number.
 pub(crate) fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
     let branches = Vec::new();
     BackupRecord {
         id,
         kind,
-        created_us: time_us,
-        recovery_us: time_us,
+        position: RecoveryPosition { timeline: 0, index: id },
+        created: WallTime::from_unix_us(time_us),
+        recovery_time: WallTime::from_unix_us(time_us),
+        lag: None,
         size_bytes: 0,
         copied_bytes: 0,
         objects: 0,
         branches,
+        branch_count: 0,
     }
 }
 
@@ -83,23 +88,6 @@ fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
     }
 }
 
-#[test]
-fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
-    let mut catalog = Catalog::default();
-    let mut add = |minute: u64, kind| {
-        catalog.add(record(minute, kind, minute * 60_000_000), Duration::from_secs(150 * 60));
-        catalog.backups.iter().map(|record| record.id).collect::<Vec<_>>()
-    };
-    add(10, BackupKind::Continuous);
-    assert_eq!(add(20, BackupKind::Continuous), [10, 20]);
-    assert_eq!(add(30, BackupKind::OnDemand), [10, 30]);
-    add(70, BackupKind::Continuous);
-    add(80, BackupKind::Continuous);
-    assert_eq!(add(90, BackupKind::Continuous), [10, 30, 70, 90]);
-    assert_eq!(add(170, BackupKind::Continuous), [30, 70, 170]);
-    assert_eq!(add(1_000, BackupKind::Continuous), [1_000]);
-}
-
 #[tokio::test]
 async fn the_next_descriptor_of_a_large_database_writes_and_reads_few_chunks() {
     let store = alluvium_storage::object::ObjectStore::memory(alluvium_storage::object::RetryPolicy::none());
@@ -123,21 +111,24 @@ async fn the_next_descriptor_of_a_large_database_writes_and_reads_few_chunks() {
     let first = chunks::write(&store, "one", descriptor(0..30_000).encode("one"), &Default::default()).await.unwrap();
     let next = descriptor(10..30_010).encode("two");
     let second = chunks::write(&store, "two", next.clone(), &first).await.unwrap();
-    let written = store.list("backup/descriptors/chunks").await.unwrap().len() - first.len();
-    assert!(first.len() > 20 && written <= 4, "{written} chunks after {}", first.len());
+    let written = store.list("backup/descriptors/chunks").await.unwrap().len() - first.stored.len();
+    assert!(first.stored.len() > 20 && written == 0, "{written} chunks after {}", first.stored.len());
+    assert!((1..=4).contains(&second.inline.len()), "{} inline chunks", second.inline.len());
+    let third = chunks::write(&store, "three", descriptor(10..30_010).encode("three"), &second).await.unwrap();
+    assert!(third.inline.len() == 1 && !third.stored.is_disjoint(&second.inline), "only the checksum has changed");
     let none = KnownChunks::new();
     let (bytes, read) = chunks::read(&store, "two", &none).await.unwrap();
-    assert!(bytes == next && second == read.keys().cloned().collect::<HashSet<_>>());
+    assert!(bytes == next && second.stored == read.keys().cloned().collect::<HashSet<_>>());
     let (_, known) = chunks::read(&store, "one", &none).await.unwrap();
 
-    let shared = first.intersection(&second).next().unwrap();
+    let shared = first.stored.intersection(&second.stored).next().unwrap();
     let sound = store.get(shared).await.unwrap();
     store.put(shared, [&[!sound[0]], &sound[1..]].concat().into()).await.unwrap();
     assert!(chunks::read(&store, "two", &none).await.is_ok());
     store.put(shared, Bytes::from_static(b"other bytes")).await.unwrap();
     assert!(chunks::read(&store, "two", &none).await.is_err_and(|error| error.to_string().contains(shared)));
 
-    for key in &first {
+    for key in &first.stored {
         store.delete(key).await.unwrap();
     }
     assert_eq!(chunks::read(&store, "two", &known).await.unwrap(), (next, read));

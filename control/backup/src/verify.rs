@@ -1,5 +1,6 @@
 //! The first half of verifying a backup: every object is read and compared with its descriptor.
 
+use alluvium_logstore::archive::RecoveryObject;
 use alluvium_storage::object::{ObjectError, ObjectStore};
 
 use crate::catalog::{BackupStore, MORE_SUSPECTS};
@@ -12,7 +13,7 @@ use crate::record::BackupRecord;
 const MAX_NAMED: usize = 20;
 
 /// Reads all objects that a restore of a backup needs, by default of the newest. The error names those that are missing or damaged, and the
-/// catalog records them for later restores.
+/// catalog records them for later restores. Beside continuous backups the caller needs a [`crate::Lease`].
 pub async fn verify_objects(
     backups: &BackupStore,
     id: Option<u64>,
@@ -39,10 +40,19 @@ pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progr
 /// Replaces the pieces of a log's archive that differ from their sound copies in the newest backup, or are missing. A piece never
 /// changes, and its key names its archive. Returns their keys.
 pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Result<Vec<String>, BackupError> {
-    let Some((found, _)) = alluvium_logstore::archive::RecoveryObject::read(archive).await? else {
-        return Ok(Vec::new());
-    };
-    let (_, descriptor) = backups.open(None, false).await?;
+    let Some((found, _)) = RecoveryObject::read(archive).await? else { return Ok(Vec::new()) };
+    let lease = backups.lease(None).await?;
+    let id = lease.backup();
+    lease.during(repair_pieces(archive, &found, backups, id)).await
+}
+
+async fn repair_pieces(
+    archive: &ObjectStore,
+    found: &RecoveryObject,
+    backups: &BackupStore,
+    id: u64,
+) -> Result<Vec<String>, BackupError> {
+    let (_, descriptor) = backups.open(Some(id), false).await?;
     let mut repaired = Vec::new();
     for object in descriptor.objects {
         let Some((stream, start, end)) = object.piece else { continue };

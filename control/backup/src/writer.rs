@@ -17,6 +17,7 @@ use alluvium_logstore::archive::{
     piece_key, request_repair,
 };
 use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::Finding;
@@ -25,14 +26,18 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::counter;
 use tokio::time::Instant;
 
-use crate::catalog::{BackupStore, Catalog, MORE_SUSPECTS, References};
+use crate::catalog::{
+    BackupStore, Catalog, FIRST_RETENTION, MAX_BACKUPS, MORE_SUSPECTS, References, Removal, Retention,
+};
+use crate::chunks::ChunkKeys;
 use crate::copy::Progress;
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
-use crate::image::{Image, KnownManifests, Reading};
+use crate::image::{Image, KnownBranches, Reading};
 use crate::layers::{self, BackgroundCopy, Copied, can_stand_in};
 use crate::log_source::range_with;
-use crate::record::{BackupKind, BackupRecord};
+use crate::record::{BackupKind, BackupRecord, MAX_NAMED_BRANCHES};
+use crate::region::LagMeter;
 use crate::scrub::publish;
 use crate::{Stores, chunks};
 
@@ -42,8 +47,8 @@ const MAX_ROUNDS: usize = 64;
 const ROUNDS_UNTIL_LOST: usize = 3;
 /// Between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a restore
-/// from a backup that has just been replaced has at least this long.
+/// Between two garbage collections of a continuous backup. An object goes at the second one that finds it unneeded, so a reader
+/// without a lease, such as a regional standby, has at least this long for a backup that has just been replaced.
 pub(crate) const COLLECT_EVERY: Duration = Duration::from_secs(600);
 /// The most log that a backup copies for a regional standby alone. Beyond it the standby starts again from the layers.
 pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
@@ -58,7 +63,7 @@ struct Inventory {
     /// Left by a backup that did not complete, or part of an older one.
     others: HashSet<String>,
     /// The chunks of the newest descriptor.
-    chunks: HashSet<String>,
+    chunks: ChunkKeys,
     /// The lineage of the newest backup, and the ends of its streams.
     ends: (Lineage, BTreeMap<BranchId, Lsn>),
     /// Layers for a later backup.
@@ -72,9 +77,17 @@ pub struct BackupWriter {
     source: Stores,
     log: Option<Arc<dyn MetadataClient>>,
     backups: BackupStore,
-    retention: Duration,
+    meter: Option<Arc<LagMeter>>,
+    /// The retention of a database that has none yet.
+    initial_retention: Duration,
+    /// False for the last backups before a promotion.
+    expires: bool,
+    /// The backups that the last run has expired.
+    expired: Vec<u64>,
+    /// The last run has followed a continuous backup, which a regional standby may still read.
+    follows_continuous: bool,
     inventory: Option<Inventory>,
-    manifests: KnownManifests,
+    branches: KnownBranches,
     /// The newest image whose layers have all been copied, unless it was cut back to its point.
     base: Option<Image>,
     /// The last garbage collection, and the unneeded objects that it left.
@@ -85,16 +98,19 @@ pub struct BackupWriter {
 }
 
 impl BackupWriter {
-    /// Backups older than `retention` are deleted when a new one is complete.
-    pub fn new(source: Stores, backups: BackupStore, retention: Duration) -> BackupWriter {
-        let manifests = KnownManifests::new();
+    /// Backups that are older than the database's retention expire when a new one is complete.
+    pub fn new(source: Stores, backups: BackupStore) -> BackupWriter {
         BackupWriter {
             source,
             log: None,
             backups,
-            retention,
+            meter: None,
+            initial_retention: FIRST_RETENTION,
+            expires: true,
+            expired: Vec::new(),
+            follows_continuous: false,
             inventory: None,
-            manifests,
+            branches: KnownBranches::default(),
             base: None,
             collected: None,
             references: References::default(),
@@ -107,9 +123,29 @@ impl BackupWriter {
         BackupWriter { log: Some(log), ..self }
     }
 
-    /// The same writer, whose first garbage collection is not due with its first backup.
-    pub(crate) fn collecting_later(self) -> BackupWriter {
-        BackupWriter { collected: Some((Instant::now(), HashSet::new())), ..self }
+    /// The same writer with a running meter, which gives each backup its [`BackupRecord::lag`].
+    pub fn with_meter(self, meter: Arc<LagMeter>) -> BackupWriter {
+        BackupWriter { meter: Some(meter), ..self }
+    }
+
+    /// The same writer with the value of `--backup-retention`. It has no effect on a database that has a retention.
+    pub fn with_initial_retention(self, period: Option<Duration>) -> BackupWriter {
+        BackupWriter { initial_retention: period.unwrap_or(self.initial_retention), ..self }
+    }
+
+    /// The same writer for the last backups before a promotion. It expires none, and its first garbage collection is not due at once.
+    pub(crate) fn for_promotion(self) -> BackupWriter {
+        BackupWriter { expires: false, collected: Some((Instant::now(), HashSet::new())), ..self }
+    }
+
+    /// The numbers of the backups that the last run has expired.
+    pub fn expired(&self) -> &[u64] {
+        &self.expired
+    }
+
+    /// The database's retention, as the last run has found or stored it.
+    pub fn retention(&self) -> Option<Duration> {
+        self.backups.last_seen().retention.map(|retention| retention.period)
     }
 
     /// The newest recovery point of the source.
@@ -135,23 +171,26 @@ impl BackupWriter {
     pub async fn run(
         &mut self,
         kind: BackupKind,
-        now_us: u64,
+        now: WallTime,
         progress: &Progress,
     ) -> Result<BackupRecord, BackupError> {
         let lineage = self.source_point().await?.lineage;
         if self.inventory.is_none() {
             self.backups.prepare(lineage).await?;
         }
+        if kind == BackupKind::OnDemand {
+            self.branches.forget_all();
+        }
         let (mut copied_bytes, mut last, mut repeated) = (0, None, 0);
         for _ in 0..MAX_ROUNDS {
-            match self.round(kind, now_us, progress, &mut copied_bytes).await {
+            match self.round(kind, now, progress, &mut copied_bytes).await {
                 Ok(Some(record)) => {
                     self.reported = None;
                     if let Err(error) = self.collect_garbage(kind).await {
                         counter!("alluvium_backup_failures_total").increment(1);
                         tracing::warn!(%error, "cannot delete the files of old backups");
                         // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
-                        self.inventory.iter_mut().for_each(|inventory| inventory.chunks.clear());
+                        self.inventory.iter_mut().for_each(|inventory| inventory.chunks.stored.clear());
                     }
                     return Ok(record);
                 }
@@ -159,9 +198,12 @@ impl BackupWriter {
                 Err(BackupError::Damaged(reason)) => {
                     // The log that goes with it may be the cause.
                     self.base = None;
+                    let copied = self.inventory.as_ref().map(|inventory| &inventory.known);
+                    self.branches
+                        .forget_incomplete(|layer| copied.is_some_and(|known| known.contains_key(&layer.key())));
                     repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
                     if repeated >= ROUNDS_UNTIL_LOST {
-                        self.report_failure(&reason, now_us).await;
+                        self.report_failure(&reason, now).await;
                         return Err(BackupError::Damaged(reason));
                     }
                     last = Some(reason);
@@ -173,12 +215,12 @@ impl BackupWriter {
         Err(BackupError::Unavailable("compaction replaces data files faster than the backup can copy them".to_owned()))
     }
 
-    async fn report_failure(&mut self, reason: &str, now_us: u64) {
+    async fn report_failure(&mut self, reason: &str, now: WallTime) {
         if let Some(log) = &self.log
             && self.reported.replace(reason.to_owned()).is_none_or(|before| before != reason)
         {
             let message = format!("backups fail until `alluvium ctl repair --scrub` has repaired this: {reason}");
-            events::record(&**log, now_us, Event::error(DAMAGED, "backups", message)).await;
+            events::record(&**log, now.to_unix_us(), Event::error(DAMAGED, "backups", message)).await;
         }
     }
 
@@ -186,17 +228,23 @@ impl BackupWriter {
     async fn round(
         &mut self,
         kind: BackupKind,
-        now_us: u64,
+        now: WallTime,
         progress: &Progress,
         copied_bytes: &mut u64,
     ) -> Result<Option<BackupRecord>, BackupError> {
         let begin = |catalog: &mut Catalog| {
+            if kind == BackupKind::OnDemand && catalog.backups.len() >= MAX_BACKUPS {
+                return Err(BackupError::Refused(format!(
+                    "the store has {MAX_BACKUPS} backups: delete some, or shorten their retention"
+                )));
+            }
             catalog.last_id += 1;
             Ok(())
         };
         let catalog = self.backups.change(begin).await?;
+        let numbered_at = Instant::now();
         if let Some((log, damage)) = self.log.as_ref().zip(catalog.damage.as_ref()) {
-            publish(&**log, now_us, damage).await;
+            publish(&**log, now, damage).await;
         }
         if !catalog.deleters.is_empty() {
             self.backups.wait_for_deleters(catalog.deletions).await?;
@@ -213,24 +261,30 @@ impl BackupWriter {
             ));
         }
         let (mut image, ahead) =
-            Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)
+            Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.branches)
                 .await?;
+        let stored = catalog.retention.max(Retention::of(&point.state)?);
+        let retention = stored.unwrap_or(Retention::initial(self.initial_retention));
+        retention.put_into(&mut image.point.state)?;
         let inventory = self.inventory.as_mut().expect("taken above");
         // After a verification that found more damage than the catalog lists, all copies are checked, once for all rounds.
         if catalog.suspects.iter().any(|key| key == MORE_SUSPECTS) && !inventory.is_rechecking {
             inventory.is_rechecking = true;
-            inventory.chunks.clear();
+            inventory.chunks.stored.clear();
             inventory.others.extend(std::mem::take(&mut inventory.known).into_keys());
         }
         // Copies that a verification found damaged are checked again, and replaced.
         for key in &catalog.suspects {
             inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
-            inventory.chunks.remove(key);
+            if inventory.chunks.stored.remove(key) {
+                // Earlier backups share it, so its own object must be written again.
+                inventory.chunks.inline.insert(key.clone());
+            }
         }
         let mut copier = Copier {
             source: &self.source,
             log: self.log.as_deref(),
-            now_us,
+            now,
             backups: &self.backups,
             inventory,
             copied_bytes,
@@ -258,39 +312,52 @@ impl BackupWriter {
             }
         }
         objects.extend(copier.copy_layers(&image, progress).await?);
-        let branches = image.snapshot().await?.branches.into_values().filter(|record| record.is_live());
+        let branches: Vec<_> =
+            image.snapshot().await?.branches.into_values().filter(|record| record.is_live()).collect();
+        let log_time_us = match &self.log {
+            Some(log) => log.remote_time_us().await.ok().flatten(),
+            None => None,
+        };
+        // The point has an earlier reading of the log's clock, which can only delay an expiry.
+        let clocks = TwoClocks::new(now, log_time_us.map_or(point.time, WallTime::from_unix_us));
         let record = BackupRecord {
             id: catalog.last_id,
             kind,
-            created_us: now_us,
-            recovery_us: point.time_us,
+            position: point.position(),
+            created: clocks.stamp(),
+            recovery_time: point.time,
+            lag: self.meter.as_ref().and_then(|meter| meter.lag_of(&point.state, numbered_at)),
             size_bytes: objects.iter().map(|object| object.size_bytes).sum(),
             copied_bytes: *copier.copied_bytes,
             objects: objects.len() as u64,
-            branches: branches.map(|record| record.name).collect(),
+            branch_count: branches.len() as u64,
+            branches: branches.into_iter().take(MAX_NAMED_BRANCHES).map(|record| record.name).collect(),
         };
         let (key, descriptor) = (descriptor_key(record.id), Descriptor { record: record.clone(), image, objects });
         copier.inventory.chunks =
             chunks::write(self.backups.objects(), &key, descriptor.encode(&key), &copier.inventory.chunks).await?;
-        // Backups expire by the earlier of two clocks, so that one that is ahead does not delete them all.
-        let log_us = match &self.log {
-            Some(log) => log.remote_time_us().await.ok().flatten(),
-            None => None,
-        };
-        let retention = self.retention + Duration::from_micros(now_us.saturating_sub(log_us.unwrap_or(point.time_us)));
-        let chunks = &copier.inventory.chunks;
-        let list = |now: &mut Catalog| {
-            if now.deletions == catalog.deletions {
-                now.add(record.clone(), retention);
+        let chunks = &copier.inventory.chunks.stored;
+        let expires = self.expires;
+        let list = |latest: &mut Catalog| {
+            if latest.deletions == catalog.deletions {
+                // An option does not replace the value that another process has stored since the start of this round.
+                latest.retention = latest.retention.max(stored).or(Some(retention));
+                latest.add(record.clone());
+                if expires {
+                    latest.expire(clocks);
+                }
                 let is_sound = |key: &String| {
                     chunks.contains(key)
                         || descriptor.objects.iter().any(|object| object.key == *key && !object.is_damaged)
                 };
-                now.suspects.retain(|key| !catalog.suspects.contains(key) || !(is_sound(key) || key == MORE_SUSPECTS));
+                latest
+                    .suspects
+                    .retain(|key| !catalog.suspects.contains(key) || !(is_sound(key) || key == MORE_SUSPECTS));
             }
             Ok(())
         };
-        let is_listed = self.backups.change(list).await?.backups.contains(&record);
+        let listed = self.backups.change(list).await?;
+        let is_listed = listed.backups.contains(&record);
         if !is_listed {
             // Its objects may be gone, so a rebuilt catalog must not list it.
             self.backups.objects().delete(&key).await?;
@@ -300,12 +367,37 @@ impl BackupWriter {
         self.base = (!is_rewound).then_some(descriptor.image);
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
+        if is_listed {
+            self.meter.iter().for_each(|meter| meter.note_backup(&point.state));
+            self.follows_continuous = catalog.backups.last().is_some_and(|last| last.kind == BackupKind::Continuous);
+            self.report_expired(&catalog, &listed, now).await;
+        }
         Ok(is_listed.then_some(record))
+    }
+
+    /// Notes the backups that have expired between two states of the catalog, and records an event for all that have none yet.
+    async fn report_expired(&mut self, before: &Catalog, after: &Catalog, now: WallTime) {
+        let expired = after.deleted.iter().filter(|deleted| deleted.removal == Removal::Expired);
+        let was_listed = |id: &u64| before.backups.iter().any(|record| record.id == *id);
+        self.expired = expired.map(|deleted| deleted.record.id).filter(was_listed).collect();
+        let awaiting = after.deleted.iter().filter(|deleted| deleted.awaits_event);
+        let ids: Vec<u64> = awaiting.map(|deleted| deleted.record.id).collect();
+        let Some(log) = self.log.as_ref().filter(|_| !ids.is_empty()) else { return };
+        let message = format!("expired backups, which `alluvium ctl backup undelete` can bring back: {ids:?}");
+        events::record(&**log, now.to_unix_us(), Event::info("backup.expired", "backups", message)).await;
+        let mark = |catalog: &mut Catalog| {
+            let reported = catalog.deleted.iter_mut().filter(|deleted| ids.contains(&deleted.record.id));
+            reported.for_each(|deleted| deleted.awaits_event = false);
+            Ok(())
+        };
+        if let Err(error) = self.backups.change(mark).await {
+            tracing::debug!(%error, "cannot note the event of expired backups; the next backup repeats it");
+        }
     }
 
     async fn collect_garbage(&mut self, kind: BackupKind) -> Result<(), BackupError> {
         let suspects = match (kind, &self.collected) {
-            (BackupKind::OnDemand, None) => {
+            (BackupKind::OnDemand, None) if !self.follows_continuous => {
                 return self.backups.collect_garbage(None, &mut self.references).await.map(drop);
             }
             (_, Some((at, _))) if at.elapsed() < COLLECT_EVERY => return Ok(()),
@@ -335,7 +427,8 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
         None => Vec::new(),
         Some(newest) => match backups.descriptor(catalog, newest).await {
             Ok((descriptor, chunks)) => {
-                (inventory.chunks, inventory.ends) = (chunks, ends_of(&descriptor.image.point));
+                inventory.chunks.stored = chunks;
+                inventory.ends = ends_of(&descriptor.image.point);
                 descriptor.objects
             }
             // A damaged backup must not prevent the next one.
@@ -357,7 +450,7 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
 struct Copier<'a> {
     source: &'a Stores,
     log: Option<&'a dyn MetadataClient>,
-    now_us: u64,
+    now: WallTime,
     backups: &'a BackupStore,
     inventory: &'a mut Inventory,
     copied_bytes: &'a mut u64,
@@ -388,7 +481,7 @@ impl Copier<'_> {
         }
         let piece = find().await?;
         let key = piece_key(range.archive, stream, piece.start_lsn());
-        publish(log, self.now_us, &Finding::repaired(&key, fault, "it was rewritten from the log")).await;
+        publish(log, self.now, &Finding::repaired(&key, fault, "it was rewritten from the log")).await;
         Ok(piece)
     }
 
@@ -505,7 +598,7 @@ impl Copier<'_> {
                     if let Some(log) = self.log.filter(|_| object.is_damaged) {
                         let key = &object.key;
                         let message = format!("a backup found object {key} damaged: run `alluvium ctl repair --scrub`");
-                        events::record(log, self.now_us, Event::error(DAMAGED, key, message)).await;
+                        events::record(log, self.now.to_unix_us(), Event::error(DAMAGED, key, message)).await;
                     }
                     self.count(if is_copied { object.size_bytes } else { 0 });
                     self.inventory.known.insert(object.key.clone(), object);

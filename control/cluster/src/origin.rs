@@ -35,7 +35,7 @@ struct Record {
 
 /// The timeline of a log, and a number that tells apart two restores with that timeline.
 pub fn restore_of(lineage: &Lineage) -> (u32, u64) {
-    (lineage.timeline, lineage.restored_us)
+    (lineage.timeline, lineage.restored.to_unix_us())
 }
 
 impl Origin {

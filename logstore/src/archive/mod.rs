@@ -40,14 +40,15 @@ use std::time::Duration;
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
 pub use archiver::Archiver;
-pub use notes::{ArchiveLagRecord, LINEAGE_KEY, Lineage, RecoveryPointRecord, recoverable_end};
+pub use notes::{ArchiveLagRecord, LINEAGE_KEY, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends};
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
 pub(crate) use range::archived_range;
 pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
 pub use reader::{ReadError, find_piece};
 pub use recovery_point::{
-    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, mark_fence, starting_state,
+    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage, mark_fence,
+    starting_state,
 };
 pub use repair::{request_check, request_repair};
 pub use scrub::{PieceCheck, check_piece};
@@ -85,7 +86,7 @@ pub struct ArchiveConfig {
     pub max_lag: Duration,
     /// Prefixes of the metadata keys that recovery points leave out. Must include `log/`, which the archiver itself changes.
     pub excluded: &'static [&'static str],
-    /// Wall clock in microseconds since 1970 UTC. It only labels recovery points.
+    /// Wall clock in microseconds since 1970 UTC. It only labels recovery points, which [`RecoveryPosition`] orders.
     pub clock: fn() -> u64,
     /// Below this key conditional PUT is tried out before anything is archived. `None` for a store that is known to honour
     /// it.

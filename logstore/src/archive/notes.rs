@@ -4,17 +4,21 @@
 //! log/lineage            version u8 · log u64 · timeline u32 · time of the last restore u64
 //! log/recovery           version u8 · index u64 · time u64 · longest lag u64
 //! log/recovery/<branch>  version u8 · end of the stream u64
-//! log/late               version u8 · since u64 · reason
+//! log/late               version u8 · lag u64 · reason
 //! ```
 //!
 //! Little-endian; times in microseconds, since 1970 UTC. The notes of a point are written after its object, so they never
 //! promise more than a restore finds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use alluvium_storage::{BranchId, Generation, Lsn};
 use bytes::Bytes;
 
 use super::ARCHIVE_KEY;
 use crate::client::{LogError, MetadataClient};
+use crate::time::WallTime;
 use crate::wire::{Malformed, get_u8, get_u32, get_u64, put_u64};
 
 /// Metadata key of the [`Lineage`].
@@ -32,8 +36,8 @@ pub struct Lineage {
     pub log: u64,
     /// Zero at first. Each attempt to restore takes a higher one.
     pub timeline: u32,
-    /// Wall clock at the last restore, in microseconds since 1970 UTC; zero without one.
-    pub restored_us: u64,
+    /// The restoring process's clock at the last restore; the default without one.
+    pub restored: WallTime,
 }
 
 impl Lineage {
@@ -52,7 +56,7 @@ impl Lineage {
         let mut buffer = vec![VERSION];
         put_u64(&mut buffer, self.log);
         buffer.extend_from_slice(&self.timeline.to_le_bytes());
-        put_u64(&mut buffer, self.restored_us);
+        put_u64(&mut buffer, self.restored.to_unix_us());
         buffer.into()
     }
 
@@ -63,7 +67,7 @@ impl Lineage {
 
     pub(super) fn take(bytes: &mut Bytes) -> Result<Lineage, Malformed> {
         let log = first_number(bytes)?;
-        Ok(Lineage { log, timeline: get_u32(bytes, WHAT)?, restored_us: get_u64(bytes, WHAT)? })
+        Ok(Lineage { log, timeline: get_u32(bytes, WHAT)?, restored: WallTime::from_unix_us(get_u64(bytes, WHAT)?) })
     }
 }
 
@@ -72,8 +76,8 @@ impl Lineage {
 pub struct RecoveryPointRecord {
     /// It has the metadata values whose versions are at most this.
     pub index: u64,
-    /// Its wall clock, in microseconds since 1970 UTC.
-    pub time_us: u64,
+    /// Its [`super::RecoveryPoint::time`].
+    pub time: WallTime,
     /// The archiver's [`super::ArchiveConfig::max_lag`] in microseconds.
     pub max_lag_us: u64,
 }
@@ -88,20 +92,21 @@ impl RecoveryPointRecord {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        numbers(&[self.index, self.time_us, self.max_lag_us]).into()
+        numbers(&[self.index, self.time.to_unix_us(), self.max_lag_us]).into()
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Result<RecoveryPointRecord, Malformed> {
         let index = first_number(&mut bytes)?;
-        Ok(RecoveryPointRecord { index, time_us: get_u64(&mut bytes, WHAT)?, max_lag_us: get_u64(&mut bytes, WHAT)? })
+        let time = WallTime::from_unix_us(get_u64(&mut bytes, WHAT)?);
+        Ok(RecoveryPointRecord { index, time, max_lag_us: get_u64(&mut bytes, WHAT)? })
     }
 }
 
 /// Present while the archive is further behind than it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveLagRecord {
-    /// Changes since this time are not archived, in microseconds since 1970 UTC.
-    pub since_us: u64,
+    /// The age of the oldest change that is not archived, by the leader's monotonic clock. It is renewed when it has grown by a tenth.
+    pub lag: Duration,
     /// The archiver's last failure.
     pub reason: String,
 }
@@ -116,12 +121,12 @@ impl ArchiveLagRecord {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Result<ArchiveLagRecord, Malformed> {
-        let since_us = first_number(&mut bytes)?;
-        Ok(ArchiveLagRecord { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
+        let lag = Duration::from_micros(first_number(&mut bytes)?);
+        Ok(ArchiveLagRecord { lag, reason: String::from_utf8_lossy(&bytes).into_owned() })
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        [numbers(&[self.since_us]), self.reason.clone().into_bytes()].concat().into()
+        [numbers(&[self.lag.as_micros() as u64]), self.reason.clone().into_bytes()].concat().into()
     }
 }
 
@@ -131,6 +136,18 @@ pub async fn recoverable_end(metadata: &dyn MetadataClient, branch: BranchId) ->
         return Ok(None);
     }
     Ok(Some(read(metadata, &end_key(branch), decode_end).await?.unwrap_or(Lsn::ZERO)))
+}
+
+/// [`recoverable_end`] of all streams that have one, by one request.
+pub async fn recoverable_ends(metadata: &dyn MetadataClient) -> Result<BTreeMap<BranchId, Lsn>, LogError> {
+    let prefix = format!("{POINT_KEY}/");
+    let mut ends = BTreeMap::new();
+    for (key, value) in metadata.list(&prefix).await? {
+        let corrupt = |reason: String| LogError::Corrupt { reason: format!("{key}: {reason}") };
+        let branch = u64::from_str_radix(&key[prefix.len()..], 16).map_err(|error| corrupt(error.to_string()))?;
+        ends.insert(BranchId(branch), decode_end(value.bytes).map_err(|error| corrupt(error.to_string()))?);
+    }
+    Ok(ends)
 }
 
 pub(super) fn end_key(branch: BranchId) -> String {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_storage::object::finding::{ALTERED, MISSING};
 use alluvium_storage::object::{Finding, SwapError, Versioned};
@@ -27,6 +28,7 @@ use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
 use crate::findings::report;
 use crate::node::Read;
+use crate::time::WallTime;
 
 /// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.
 const POINTS_IN_MAX_LAG: u32 = 3;
@@ -36,14 +38,15 @@ const MAX_REASON: usize = 500;
 /// A state, and when it was read.
 pub(super) struct Sample {
     pub(super) state: LogState,
-    time_us: u64,
+    time: WallTime,
     at: Instant,
 }
 
 impl Sample {
     pub(super) async fn take(log: &LocalClient, config: &ArchiveConfig) -> Result<Sample, LogError> {
-        let (time_us, at) = ((config.clock)(), Instant::now());
-        Ok(Sample { state: log.read(|reply| Read::State(config.excluded, reply)).await?, time_us, at })
+        let time = WallTime::from_unix_us((config.clock)());
+        let at = Instant::now();
+        Ok(Sample { state: log.read(|reply| Read::State(config.excluded, reply)).await?, time, at })
     }
 
     /// An empty log has no point: it must not take a store away from the log that the store belongs to.
@@ -121,8 +124,8 @@ impl Recorder {
         };
         let Stored { lineage, index, .. } = stored;
         let mut covered_at = None;
-        if let Some((Sample { state, time_us, at }, ranges)) = due.filter(|(sample, _)| sample.state.index > index) {
-            let point = RecoveryPoint { lineage, time_us, state, ranges };
+        if let Some((Sample { state, time, at }, ranges)) = due.filter(|(sample, _)| sample.state.index > index) {
+            let point = RecoveryPoint { lineage, time, state, ranges };
             let object = RecoveryObject { stage: Stage::Live, fence: lineage.timeline, point };
             let expected = stored.version.as_ref();
             let swapped = hedged(config, || object.swap(&config.store, expected)).await;
@@ -235,7 +238,7 @@ async fn write_notes(
     }
     let before = noted.get(POINT_KEY).map(|found| RecoveryPointRecord::decode(found.bytes.clone())).transpose()?;
     let max_lag_us = config.max_lag.as_micros() as u64;
-    let note = RecoveryPointRecord { index: point.state.index, time_us: point.time_us, max_lag_us };
+    let note = RecoveryPointRecord { index: point.state.index, time: point.time, max_lag_us };
     if before.is_none_or(|before| before.index <= note.index && before != note) {
         changes.push((POINT_KEY.to_owned(), Some(note.encode())));
     }
@@ -260,6 +263,8 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
     gauge!("alluvium_log_archive_max_lag_seconds").set(config.max_lag.as_secs_f64());
     // The reason that this leader has published; the outer `None`: not known.
     let mut published: Option<Option<String>> = None;
+    // The lag that it has published with that reason.
+    let mut published_lag = Duration::ZERO;
     // The last trial of the store, and whether it was reached.
     let mut tried: Option<(Instant, bool)> = None;
     loop {
@@ -297,9 +302,10 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
             (_, failure) => failure.unwrap_or_else(|| "the object store is slow or does not answer".to_owned()),
         };
         let reason: Option<String> = is_late.then(|| reason.chars().take(MAX_REASON).collect());
-        if published.as_ref() != Some(&reason) {
-            let since_us = sample.time_us.saturating_sub(lag.as_micros() as u64);
-            let note = reason.clone().map(|reason| ArchiveLagRecord { since_us, reason }.encode());
+        let has_grown = is_late && lag >= published_lag + (published_lag / 10).max(Duration::from_secs(1));
+        if published.as_ref() != Some(&reason) || has_grown {
+            let note = reason.clone().map(|reason| ArchiveLagRecord { lag, reason }.encode());
+            published_lag = lag;
             published = publish_late(&log, note).await.is_ok().then_some(reason);
         }
     }

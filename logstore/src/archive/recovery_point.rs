@@ -18,12 +18,14 @@ use alluvium_storage::object::duplicated::{has_both_copies, sound_copy};
 use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::{Buf, Bytes};
+use serde::{Deserialize, Serialize};
 
 use super::notes::Lineage;
 use super::{ArchiveId, ArchivedRange};
 use crate::client::MetadataValue;
 use crate::cluster::members::Members;
 use crate::state_machine::{BranchState, MAX_BRANCHES, StateMachine};
+use crate::time::WallTime;
 use crate::wire::{Malformed, get_length, get_u8, get_u32, get_u64, put_u64};
 
 /// Key of the object.
@@ -78,11 +80,27 @@ impl LogState {
 pub struct RecoveryPoint {
     /// The log that it is of.
     pub lineage: Lineage,
-    /// Wall clock at the state, in microseconds since 1970 UTC. It includes every commit that was acknowledged before.
-    pub time_us: u64,
+    /// The clock of the log's leader at the state, which includes every commit that was acknowledged before.
+    pub time: WallTime,
     pub state: LogState,
     /// The pieces of each stream. They reach at least to its end; the oldest may have been dropped since.
     pub ranges: BTreeMap<BranchId, ArchivedRange>,
+}
+
+impl RecoveryPoint {
+    /// Its place among the points of its log.
+    pub fn position(&self) -> RecoveryPosition {
+        RecoveryPosition { timeline: self.lineage.timeline, index: self.state.index }
+    }
+}
+
+/// The order of the recovery points of one log, and of their backups. The greater one is the newer one, whatever the clocks have shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RecoveryPosition {
+    /// [`Lineage::timeline`].
+    pub timeline: u32,
+    /// [`LogState::index`].
+    pub index: u64,
 }
 
 /// The use that a store is in.
@@ -179,7 +197,7 @@ impl RecoveryObject {
         put_u64(&mut buffer, claimant);
         buffer.extend_from_slice(&self.fence.to_le_bytes());
         buffer.extend_from_slice(&point.lineage.encode());
-        put_u64(&mut buffer, point.time_us);
+        put_u64(&mut buffer, point.time.to_unix_us());
         put_u64(&mut buffer, point.state.term);
         buffer.extend_from_slice(&(point.ranges.len() as u32).to_le_bytes());
         for (branch, range) in &point.ranges {
@@ -215,7 +233,8 @@ impl RecoveryObject {
             _ => return Err(Malformed("stage of a recovery point")),
         };
         let (fence, lineage) = (get_u32(&mut bytes, WHAT)?, Lineage::take(&mut bytes)?);
-        let (time_us, term) = (get_u64(&mut bytes, WHAT)?, get_u64(&mut bytes, WHAT)?);
+        let time = WallTime::from_unix_us(get_u64(&mut bytes, WHAT)?);
+        let term = get_u64(&mut bytes, WHAT)?;
         let mut ranges = BTreeMap::new();
         for _ in 0..get_length(&mut bytes, MAX_BRANCHES, WHAT)? {
             let mut number = || get_u64(&mut bytes, WHAT);
@@ -225,7 +244,7 @@ impl RecoveryObject {
         let machine = StateMachine::decode(bytes)?;
         let streams = machine.branches().map(|(branch, state)| (branch, state.clone())).collect();
         let state = LogState { streams, ..LogState::of(&machine, term, &[]) };
-        Ok(RecoveryObject { stage, fence, point: RecoveryPoint { lineage, time_us, state, ranges } })
+        Ok(RecoveryObject { stage, fence, point: RecoveryPoint { lineage, time, state, ranges } })
     }
 }
 

@@ -44,7 +44,7 @@ const BACKUP_COLUMNS = [
   [">Copied", backup => bytes(backup.copiedBytes)],
   [">", ({ id }) => h("div.actions",
     action("Verify", begin(`backups/${id}:verify`, "Verification started")),
-    action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "This cannot be undone.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
+    action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "For seven days, `alluvium ctl backup undelete` can bring it back.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
 ];
 
 export function backups() {

@@ -1,13 +1,17 @@
 //! The log's archive and backups over HTTP.
 
-use alluvium_backup::{BackupError, BackupKind, BackupRecord, Job, JobKind, Summary};
+use std::time::Duration;
+
+use alluvium_backup::{BackupError, Summary};
 use axum::Router;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 use serde::{Deserialize, Serialize};
 use utoipa::{OpenApi, ToSchema};
 
+use super::backup_resources::{BackupJob, BackupRetentionChange, BackupsResource};
+use super::branches::{body, seconds};
 use super::error::ErrorBody;
 use super::query::Query;
 use super::resource::time;
@@ -55,72 +59,15 @@ struct ArchivedBranch {
     durable_lsn: String,
 }
 
-/// A backup.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-#[schema(as = Backup)]
-pub struct BackupResource {
-    /// `clusters/{cluster}/backups/{id}`
-    name: String,
-    /// The backup number.
-    id: u64,
-    /// `ON_DEMAND` or `CONTINUOUS`.
-    #[serde(rename = "type")]
-    kind: &'static str,
-    /// The start time.
-    create_time: String,
-    /// The time up to which the backup has all commits.
-    recovery_time: String,
-    /// The total size of its objects.
-    size_bytes: u64,
-    /// The bytes that were copied for this backup. The rest is shared with earlier backups.
-    copied_bytes: u64,
-    /// The number of objects.
-    objects: u64,
-    /// The names of the branches in the backup.
-    branches: Vec<String>,
-}
-
-/// A running or finished backup or verification job of this process.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct BackupJob {
-    /// `BACKUP`, `CONTINUOUS_BACKUP` or `VERIFY`.
-    kind: &'static str,
-    /// `RUNNING`, `SUCCEEDED` or `FAILED`.
-    state: &'static str,
-    /// The number of the backup that the job has created or verifies.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    backup_id: Option<u64>,
-    /// Bytes that were copied or read.
-    done_bytes: u64,
-    /// The total bytes. This can grow while the cluster writes.
-    total_bytes: u64,
-    /// The start time.
-    start_time: String,
-    /// The end time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end_time: Option<String>,
-    /// The reason for the failure, which names damaged and missing objects.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
-/// All backups.
-#[derive(Default, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct Backups {
-    /// The URL of the backup store. Absent if the process was started without `--backup-to`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    store: Option<String>,
-    /// Whether every recovery point is backed up.
-    continuous: bool,
-    /// Age at which backups are deleted.
-    retention_seconds: u64,
-    /// The backups, newest first.
-    backups: Vec<BackupResource>,
-    /// The last job of each kind.
-    jobs: Vec<BackupJob>,
+/// A request to change the retention of backups.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BackupRetentionRequest {
+    /// The age at which backups expire, such as `604800s`.
+    retention: String,
+    /// Must be true to change anything. Otherwise the response only reports which backups would expire.
+    #[serde(default)]
+    confirm: bool,
 }
 
 /// A request for disaster recovery.
@@ -159,58 +106,20 @@ struct RecoveredBranch {
     last_commit_time: Option<String>,
 }
 
-impl BackupResource {
-    /// Of a backup in the catalog.
-    pub fn of(cluster: &str, record: &BackupRecord) -> BackupResource {
-        BackupResource {
-            name: format!("clusters/{cluster}/backups/{}", record.id),
-            id: record.id,
-            kind: match record.kind {
-                BackupKind::OnDemand => "ON_DEMAND",
-                BackupKind::Continuous => "CONTINUOUS",
-            },
-            create_time: time(record.created_us),
-            recovery_time: time(record.recovery_us),
-            size_bytes: record.size_bytes,
-            copied_bytes: record.copied_bytes,
-            objects: record.objects,
-            branches: record.branches.clone(),
-        }
-    }
-}
-
 impl DisasterRecovery {
     /// Of a recovery that was planned, or carried out if `was_run`.
     pub fn of(summary: &Summary, was_run: bool) -> DisasterRecovery {
         let branches = summary.branches.iter().map(|branch| RecoveredBranch {
             name: branch.name.clone(),
             lsn: branch.end_lsn.to_string(),
-            last_commit_time: branch.last_commit_us.map(time),
+            last_commit_time: branch.last_commit.map(|at| time(at.to_unix_us())),
         });
         DisasterRecovery {
             done: was_run || summary.is_complete,
-            recovery_time: time(summary.time_us),
+            recovery_time: time(summary.time.to_unix_us()),
             branches: branches.collect(),
             lost_branches: summary.lost_branches.iter().map(|branch| branch.0).collect(),
         }
-    }
-}
-
-impl BackupJob {
-    fn of(job: &Job) -> BackupJob {
-        let (done_bytes, total_bytes) = job.progress.bytes();
-        let (state, error) = match &job.ended {
-            None => ("RUNNING", None),
-            Some((_, Ok(()))) => ("SUCCEEDED", None),
-            Some((_, Err(error))) => ("FAILED", Some(error.to_string())),
-        };
-        let kind = match job.kind {
-            JobKind::Backup(BackupKind::OnDemand) => "BACKUP",
-            JobKind::Backup(BackupKind::Continuous) => "CONTINUOUS_BACKUP",
-            JobKind::Verify => "VERIFY",
-        };
-        let (start_time, end_time) = (time(job.started_us), job.ended.as_ref().map(|(us, _)| time(*us)));
-        BackupJob { kind, state, backup_id: job.backup, done_bytes, total_bytes, start_time, end_time, error }
     }
 }
 
@@ -228,7 +137,20 @@ impl From<BackupError> for ErrorBody {
 
 /// This file's part of the OpenAPI document.
 #[derive(OpenApi)]
-#[openapi(paths(get_archive, abandon_archive, recover, list_backups, create_backup, verify_backup, delete_backup))]
+#[openapi(paths(
+    get_archive,
+    abandon_archive,
+    recover,
+    list_backups,
+    create_backup,
+    verify_backup,
+    hold_backup,
+    release_backup,
+    delete_backup,
+    undelete_backup,
+    purge_backup,
+    set_backup_retention
+))]
 pub(super) struct Document;
 
 pub(super) fn routes() -> Router<std::sync::Arc<Admin>> {
@@ -236,7 +158,8 @@ pub(super) fn routes() -> Router<std::sync::Arc<Admin>> {
         .route("/v1/clusters/{cluster}/archive", get(get_archive).delete(abandon_archive))
         .route("/v1/clusters/{cluster}/disasterRecovery", post(recover))
         .route("/v1/clusters/{cluster}/backups", get(list_backups).post(create_backup))
-        .route("/v1/clusters/{cluster}/backups/{backup}", delete(delete_backup).post(verify_backup))
+        .route("/v1/clusters/{cluster}/backups/{backup}", delete(delete_backup).post(act_on_backup))
+        .route("/v1/clusters/{cluster}/backupRetention", put(set_backup_retention))
 }
 
 fn backup_id(text: &str) -> Result<u64, ErrorBody> {
@@ -265,10 +188,10 @@ async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers:
         },
         lag_seconds: status.lag.as_secs_f64(),
         max_lag_seconds: status.point.map_or(0.0, |point| point.max_lag_us as f64 / 1e6),
-        recovery_time: status.point.and_then(|point| known(point.time_us)),
+        recovery_time: status.point.and_then(|point| known(point.time.to_unix_us())),
         problem: status.problem,
         timeline: status.lineage.timeline,
-        restore_time: known(status.lineage.restored_us),
+        restore_time: known(status.lineage.restored.to_unix_us()),
         id,
         branches: branches.collect(),
     }))
@@ -309,22 +232,30 @@ async fn recover(
     Ok(json(&DisasterRecovery::of(&admin.backups.restore(request.confirm).await?, request.confirm)))
 }
 
-/// Lists the backups, and the progress of backup and verification jobs.
+/// Lists the backups with their retention, their last verification, the regional standbys, and the progress of jobs.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/backups", params(("cluster" = String, Path)),
-    responses((status = 200, body = Backups), openapi::Failures))]
+    responses((status = 200, body = BackupsResource), openapi::Failures))]
 async fn list_backups(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
-    let Some(settings) = admin.backups.settings() else { return Ok(json(&Backups::default())) };
-    // The jobs first: one that has succeeded is then among the backups.
-    let jobs = admin.backups.jobs().iter().map(BackupJob::of).collect();
-    let records = admin.backups.list().await?;
-    Ok(json(&Backups {
-        store: Some(settings.url.clone()),
-        continuous: settings.is_continuous,
-        retention_seconds: settings.retention.as_secs(),
-        backups: records.iter().rev().map(|record| BackupResource::of(&cluster, record)).collect(),
-        jobs,
-    }))
+    Ok(json(&BackupsResource::of_service(&cluster, &admin.backups).await?))
+}
+
+/// Changes the retention of backups, which is stored with the database. Backups beyond it expire with the next backup.
+#[utoipa::path(put, path = "/v1/clusters/{cluster}/backupRetention", params(("cluster" = String, Path)),
+    request_body = BackupRetentionRequest, responses((status = 200, body = BackupRetentionChange), openapi::Failures))]
+async fn set_backup_retention(
+    State(admin): Shared,
+    Path(cluster): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    bytes: axum::body::Bytes,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let request: BackupRetentionRequest = body(&bytes)?;
+    let period = Duration::from_secs(seconds("retention", &request.retention)?);
+    let change = admin.backups.change_retention(period, request.confirm).await?;
+    Ok(json(&BackupRetentionChange::of(&cluster, &change, request.confirm)))
 }
 
 /// Starts an incremental backup with all commits from before the request.
@@ -345,7 +276,41 @@ async fn create_backup(
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:verify",
     params(("cluster" = String, Path), ("backup" = String, Path, description = "The backup number, or latest")),
     responses((status = 200, body = BackupJob), openapi::Failures))]
-async fn verify_backup(
+async fn verify_backup(admin: &Admin, backup: &str) -> Answer {
+    let id = if backup == "latest" { None } else { Some(backup_id(backup)?) };
+    Ok(json(&BackupJob::of(&admin.backups.start_verification(id).await?)))
+}
+
+/// Keeps a backup until it is released, whatever the retention.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:hold",
+    params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
+async fn hold_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
+    admin.backups.hold(id).await
+}
+
+/// Ends the hold of a backup.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:release",
+    params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
+async fn release_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
+    admin.backups.release(id).await
+}
+
+/// Brings a deleted or expired backup back, and holds it.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:undelete",
+    params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
+async fn undelete_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
+    admin.backups.undelete(id).await
+}
+
+/// Deletes a backup for good, also one that is deleted already, and the objects that no other backup needs.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:purge",
+    params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
+async fn purge_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
+    admin.backups.purge(id).await
+}
+
+/// Runs the custom method that follows the colon in `target`.
+async fn act_on_backup(
     State(admin): Shared,
     Path((cluster, target)): Path<(String, String)>,
     RawQuery(query): RawQuery,
@@ -353,15 +318,21 @@ async fn verify_backup(
 ) -> Answer {
     admin.check(&headers, Scope::Operate, &cluster)?;
     Query::parse_immediate(query.as_deref(), &[])?;
-    let id = match target.strip_suffix(":verify") {
-        Some("latest") => None,
-        Some(id) => Some(backup_id(id)?),
-        None => return Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", "POST needs :verify after the number")),
-    };
-    Ok(json(&BackupJob::of(&admin.backups.start_verification(id).await?)))
+    match target.split_once(':') {
+        Some((backup, "verify")) => return verify_backup(&admin, backup).await,
+        Some((backup, "hold")) => hold_backup(&admin, backup_id(backup)?).await?,
+        Some((backup, "release")) => release_backup(&admin, backup_id(backup)?).await?,
+        Some((backup, "undelete")) => undelete_backup(&admin, backup_id(backup)?).await?,
+        Some((backup, "purge")) => purge_backup(&admin, backup_id(backup)?).await?,
+        _ => {
+            let message = "POST needs :verify, :hold, :release, :undelete or :purge after the number";
+            return Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
+        }
+    }
+    Ok(json(&serde_json::Map::new()))
 }
 
-/// Deletes a backup, and the objects that no other backup needs.
+/// Deletes a backup. It can be brought back for seven days.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/backups/{backup}",
     params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
 async fn delete_backup(

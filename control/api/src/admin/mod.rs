@@ -4,6 +4,7 @@
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;
+mod backup_resources;
 mod backups;
 mod branches;
 mod deleted;
@@ -33,7 +34,8 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
-pub use backups::{BackupResource, DisasterRecovery};
+pub use backup_resources::{BackupResource, BackupRetentionChange, BackupsResource};
+pub use backups::DisasterRecovery;
 pub use branches::{branch_option, percent_encoded};
 pub use error::{ErrorAnswer, ErrorBody};
 pub use memory::CacheNode;

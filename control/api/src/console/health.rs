@@ -69,10 +69,7 @@ impl Console {
             let message = format!("the WAL archive is {} s behind: {reason}", archive.lag.as_secs());
             known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
         }
-        if let Some(error) = self.backups.jobs().into_iter().find_map(|job| job.ended?.1.err()) {
-            let message = format!("the last backup or verification has failed: {error}");
-            known.problems.push(health::Problem::new(Severity::Warning, "backup.failing", "backups", message));
-        }
+        known.problems.extend(self.backups.problems());
         let mut health = self.monitor.inspect(known).await;
         health.problems.extend(self.write_address_problem(health.main_is_running).await);
         health.sort();

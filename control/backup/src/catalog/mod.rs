@@ -3,15 +3,24 @@
 //! ```text
 //! backup/catalog            changes by compare-and-swap; a backup exists once it is listed here. It holds two copies
 //! backup/descriptors/<id>   one for each backup
+//! backup/holds/<id>         one for each held backup, so that a rebuilt catalog holds it too
 //! branches/…, log/<archive>/…   layers and pieces under the keys of the source, shared by all backups
 //! log/recovery, identity/current   say that the store holds backups, so that no cluster takes it for an empty one
 //! ```
 //!
 //! A catalog that is missing or unreadable is rebuilt from the descriptors at every read, until a change stores it again.
 
+mod lease;
+mod lifetime;
+mod listing;
 mod references;
+mod retention;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use alluvium_logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
@@ -20,15 +29,25 @@ use alluvium_storage::object::duplicated::has_both_copies;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
 use alluvium_storage::object::{Finding, ObjectStore, SwapError, Versioned};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
+pub use self::lease::Lease;
+use self::lease::LeaseRecord;
+use self::lifetime::HOLDS;
+pub(crate) use self::lifetime::MAX_BACKUPS;
+pub use self::lifetime::{DeletedBackup, RECOVERABLE_FOR, Removal};
+use self::listing::LastSeen;
+pub use self::listing::{Listing, Verification};
 pub(crate) use self::references::References;
+pub(crate) use self::retention::Retention;
+pub use self::retention::{FIRST_RETENTION, RetentionChange, describe_period, ignored_retention};
 use crate::chunks::{self, KnownChunks};
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{DESCRIPTORS, Descriptor, descriptor_key, frame, sound_copy, unframe};
 use crate::error::BackupError;
-use crate::record::{BackupKind, BackupRecord};
+use crate::record::BackupRecord;
 
 const CATALOG: &str = "backup/catalog";
 /// The suffix of this store's objects in findings.
@@ -39,10 +58,6 @@ pub(crate) const BACKUPS_IDENTITY: &[u8] = b"backups";
 const SKIPPED_IDS: u64 = 1000;
 /// Attempts to change the catalog beside other processes.
 const SWAPS: usize = 16;
-/// Of the continuous backups, the first in each such period is kept, and the newest.
-const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
-/// Backups in one store. Beyond this the oldest go, whatever the retention.
-const MAX_BACKUPS: usize = 10_000;
 /// Keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
 pub(crate) const MAX_SUSPECTS: usize = 20;
 /// Stands in [`Catalog::suspects`] for the keys that did not fit.
@@ -75,30 +90,29 @@ pub(crate) struct Catalog {
     pub(crate) suspects: Vec<String>,
     /// The store has become that of a cluster.
     pub(crate) is_closed: bool,
-    /// By [`BackupRecord::recovery_us`], oldest first.
+    /// By [`BackupRecord::order`], oldest first.
     pub(crate) backups: Vec<BackupRecord>,
+    /// `None` until the first backup is listed.
+    pub(crate) retention: Option<Retention>,
+    /// The numbers of the backups that are kept until they are released.
+    held: BTreeSet<u64>,
+    leases: Vec<LeaseRecord>,
+    /// The backups that are no longer listed, and whose objects are still kept.
+    pub(crate) deleted: Vec<DeletedBackup>,
+    /// The last verification.
+    verification: Option<Verification>,
     /// The damage of the object that it was read from, which any change repairs.
     #[serde(skip)]
     pub(crate) damage: Option<Finding>,
 }
 
 impl Catalog {
-    /// Lists a backup, and takes those off the list that are older than `retention` or replaced. The newest always stays.
-    pub(crate) fn add(&mut self, record: BackupRecord, retention: Duration) {
-        let oldest_us = record.created_us.saturating_sub(retention.as_micros() as u64);
-        let added = record.id;
-        self.backups.retain(|other| other.id != added);
-        self.backups.push(record);
-        self.backups.sort_by_key(|record| (record.recovery_us, record.id));
-        let newest = self.backups.last().map(|record| record.id);
-        let mut periods = BTreeSet::new();
-        self.backups.retain(|record| {
-            let is_young = record.created_us >= oldest_us;
-            let counts = is_young
-                && (record.kind == BackupKind::OnDemand || periods.insert(record.created_us / CONTINUOUS_SPACING_US));
-            counts || record.id == added || Some(record.id) == newest
-        });
-        self.backups.drain(..self.backups.len().saturating_sub(MAX_BACKUPS));
+    /// A listed backup, by default the newest. One that was deleted while it has a lease is found too.
+    fn find(&self, id: Option<u64>) -> Result<&BackupRecord, BackupError> {
+        let Some(id) = id else { return self.backups.last().ok_or_else(|| no_such_backup(None)) };
+        let listed = self.backups.iter().find(|record| record.id == id);
+        let leased = || self.kept().find(|record| record.id == id && self.is_leased(id));
+        listed.or_else(leased).ok_or_else(|| self.not_listed(id))
     }
 
     fn refuse_closed(&self) -> Result<(), BackupError> {
@@ -116,12 +130,21 @@ impl Catalog {
 pub struct BackupStore {
     objects: ObjectStore,
     writer: u64,
+    shared: Arc<Shared>,
+}
+
+/// The state that the clones of a [`BackupStore`] share.
+#[derive(Debug, Default)]
+struct Shared {
+    /// Tells the leases of one process apart.
+    leases_taken: AtomicU64,
+    last_seen: Mutex<LastSeen>,
 }
 
 impl BackupStore {
     /// Asks the store nothing yet. `writer` is random, and tells this process's changes of the catalog from those of others.
     pub fn new(objects: ObjectStore, writer: u64) -> BackupStore {
-        BackupStore { objects, writer }
+        BackupStore { objects, writer, shared: Arc::default() }
     }
 
     /// The store itself.
@@ -131,6 +154,21 @@ impl BackupStore {
 
     /// The catalog, and the version of its object unless that is missing.
     pub(crate) async fn read(&self) -> Result<Option<(Catalog, Option<Versioned>)>, BackupError> {
+        let found = self.read_or_rebuild().await?;
+        if let Some((catalog, _)) = &found {
+            self.note_seen(catalog);
+        }
+        Ok(found)
+    }
+
+    /// The catalog of a store that is not closed. It is empty if the store was never used.
+    async fn read_open(&self) -> Result<Catalog, BackupError> {
+        let catalog = self.read().await?.map(|(catalog, _)| catalog).unwrap_or_default();
+        catalog.refuse_closed()?;
+        Ok(catalog)
+    }
+
+    async fn read_or_rebuild(&self) -> Result<Option<(Catalog, Option<Versioned>)>, BackupError> {
         let Some(found) = self.objects.read_versioned(CATALOG).await? else {
             return Ok(self.rebuild(MISSING).await?.map(|catalog| (catalog, None)));
         };
@@ -149,6 +187,7 @@ impl BackupStore {
     ///
     /// The suspects and the deleters of the lost catalog are unknown. So all objects are suspects, and the next backup waits until
     /// any garbage collection has ended. A damaged descriptor is an error: garbage collection would delete a backup that is left out.
+    /// Deleted backups are listed again, and leases return with their next renewal.
     async fn rebuild(&self, fault: &'static str) -> Result<Option<Catalog>, BackupError> {
         let Some((marker, _)) = RecoveryObject::read(&self.objects).await? else { return Ok(None) };
         if !matches!(marker.stage, Stage::Backup | Stage::Importing(_)) {
@@ -160,11 +199,15 @@ impl BackupStore {
             return Ok(None);
         }
         let mut backups = Vec::new();
-        for id in ids.iter().rev().take(MAX_BACKUPS) {
+        let mut retention = None;
+        for id in &ids {
             let key = descriptor_key(*id);
             let read = chunks::read(&self.objects, &key, &KnownChunks::new()).await;
             match read.and_then(|(bytes, _)| Descriptor::decode(&key, bytes)) {
-                Ok(descriptor) => backups.push(descriptor.record),
+                Ok(descriptor) => {
+                    retention = retention.max(Retention::of(&descriptor.image.point.state)?);
+                    backups.push(descriptor.record);
+                }
                 Err(BackupError::Damaged(reason)) => {
                     return Err(BackupError::Damaged(format!(
                         "the catalog of backups cannot be rebuilt: {reason}; restore object {key:?}, or delete it to give up backup {id}"
@@ -173,7 +216,9 @@ impl BackupStore {
                 Err(error) => return Err(error),
             }
         }
-        backups.sort_by_key(|record| (record.recovery_us, record.id));
+        backups.sort_by_key(BackupRecord::order);
+        let holds = self.objects.list(HOLDS).await?;
+        let held = holds.iter().filter_map(|key| key[HOLDS.len() + 1..].parse().ok()).filter(|id| ids.contains(id));
         let remedy = format!("it was rebuilt from {} of {} descriptors", backups.len(), ids.len());
         Ok(Some(Catalog {
             log: marker.point.lineage.log,
@@ -184,6 +229,8 @@ impl BackupStore {
             suspects: vec![MORE_SUSPECTS.to_owned()],
             is_closed: marker.stage != Stage::Backup,
             backups,
+            retention,
+            held: held.collect(),
             damage: Some(Finding::repaired(&of_backups(CATALOG), fault, &remedy)),
             ..Catalog::default()
         }))
@@ -224,7 +271,10 @@ impl BackupStore {
             change(&mut catalog)?;
             (catalog.changes, catalog.writer) = (catalog.changes + 1, self.writer);
             match self.swap(&catalog, version.as_ref()).await {
-                Ok(_) => return Ok(catalog),
+                Ok(_) => {
+                    self.note_seen(&catalog);
+                    return Ok(catalog);
+                }
                 Err(SwapError::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -234,6 +284,16 @@ impl BackupStore {
 
     /// Makes an empty store that of the backups of `lineage`. Refuses one that holds anything else.
     pub(crate) async fn prepare(&self, lineage: Lineage) -> Result<(), BackupError> {
+        // Another process may make its first backup at the same time, and be the first to create the marker or the catalog.
+        for _ in 0..2 {
+            if self.try_prepare(lineage).await.is_ok() {
+                return Ok(());
+            }
+        }
+        self.try_prepare(lineage).await
+    }
+
+    async fn try_prepare(&self, lineage: Lineage) -> Result<(), BackupError> {
         if let Some((catalog, _)) = self.read().await? {
             catalog.refuse_closed()?;
             return if catalog.log == lineage.log { Ok(()) } else { Err(foreign(CATALOG)) };
@@ -296,9 +356,12 @@ impl BackupStore {
 
     /// The backups, oldest first. None if the store was never used.
     pub async fn list(&self) -> Result<Vec<BackupRecord>, BackupError> {
-        let catalog = self.read().await?.map(|(catalog, _)| catalog).unwrap_or_default();
-        catalog.refuse_closed()?;
-        Ok(catalog.backups)
+        Ok(self.read_open().await?.backups)
+    }
+
+    /// Whether the objects of a backup are kept, because it is listed or can be brought back.
+    pub(crate) async fn keeps(&self, id: u64) -> Result<bool, BackupError> {
+        Ok(self.read_open().await?.kept().any(|record| record.id == id))
     }
 
     /// A backup, by default the newest. `may_be_closed`: for the repetition of the restore that closed the store.
@@ -311,8 +374,7 @@ impl BackupStore {
         if !may_be_closed {
             catalog.refuse_closed()?;
         }
-        let record = catalog.backups.iter().rfind(|record| id.is_none_or(|id| record.id == id));
-        let record = record.ok_or_else(|| no_such_backup(id))?;
+        let record = catalog.find(id)?;
         Ok((record.clone(), self.descriptor(&catalog, record).await?.0))
     }
 
@@ -337,26 +399,13 @@ impl BackupStore {
         let (bytes, chunks) = chunks::read(&self.objects, &key, known).await?;
         let descriptor = Descriptor::decode(&key, bytes)?;
         let point = &descriptor.image.point;
-        if (point.lineage.log, point.time_us) != (catalog.log, record.recovery_us) {
+        if (point.lineage.log, point.position()) != (catalog.log, record.position) {
             return Err(BackupError::damaged(&key, "its backup ID does not match the catalog"));
         }
         Ok((descriptor, chunks))
     }
 
-    /// Deletes a backup, and the objects that no other one needs.
-    pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
-        if !self.list().await?.iter().any(|record| record.id == id) {
-            return Err(no_such_backup(Some(id)));
-        }
-        let unlist = |catalog: &mut Catalog| {
-            catalog.backups.retain(|record| record.id != id);
-            Ok(())
-        };
-        self.change(unlist).await?;
-        self.collect_garbage(None, &mut References::default()).await.map(drop)
-    }
-
-    /// Deletes the objects that no listed backup needs. With `suspects` only those among them, and the others are returned.
+    /// Deletes the objects that no listed or deleted backup needs. With `suspects` only those among them, and the others are returned.
     pub(crate) async fn collect_garbage(
         &self,
         suspects: Option<&HashSet<String>>,
@@ -438,7 +487,7 @@ impl BackupStore {
         references: &mut References,
         keys: &mut HashSet<String>,
     ) -> Result<(), BackupError> {
-        let unknown = references.keep_only(&catalog.backups);
+        let unknown = references.keep_only(catalog.kept());
         for records in unknown.chunks(DESCRIPTORS_AT_ONCE) {
             let reads = records.iter().map(|record| self.descriptor(catalog, record)).collect();
             for (record, (descriptor, chunks)) in records.iter().zip(concurrently(DESCRIPTORS_AT_ONCE, reads).await?) {

@@ -19,8 +19,8 @@ pub(crate) struct References {
 
 impl References {
     /// Forgets the backups that are not `listed`, and returns those of `listed` that have not been added.
-    pub(super) fn keep_only<'a>(&mut self, listed: &'a [BackupRecord]) -> Vec<&'a BackupRecord> {
-        let mut unknown: BTreeMap<u64, &BackupRecord> = listed.iter().map(|record| (record.id, record)).collect();
+    pub(super) fn keep_only<'a>(&mut self, listed: impl Iterator<Item = &'a BackupRecord>) -> Vec<&'a BackupRecord> {
+        let mut unknown: BTreeMap<u64, &BackupRecord> = listed.map(|record| (record.id, record)).collect();
         // The whole record is compared: a catalog that was rebuilt or put back may use an ID again.
         self.backups.retain(|_, known| unknown.get(&known.id) == Some(&&*known));
         for known in self.backups.values() {

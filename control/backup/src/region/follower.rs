@@ -5,23 +5,30 @@ use std::time::Duration;
 
 use alluvium_logstore::archive::Lineage;
 use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::shard::backup_pages::BackupPages;
 use alluvium_storage::BranchId;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::log::{BackupLog, Pieces, SILENT_AFTER};
+use super::lag::{CatalogReads, Freshness};
+use super::log::{BackupLog, Pieces};
 use super::metadata::BackupMetadata;
 use crate::catalog::BackupStore;
 use crate::chunks::KnownChunks;
 use crate::descriptor::descriptor_key;
 use crate::error::BackupError;
 
-/// Between two reads of the catalog.
-const POLL_EVERY: Duration = Duration::from_millis(250);
+/// The shortest and the longest pause between two reads of the catalog.
+const POLL_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+/// Within these limits, the pause is the time since the last backup divided by this. So an idle database costs few requests.
+const POLLS_IN_QUIET_TIME: u32 = 8;
+/// A store whose answer is overdue by this time counts as unreachable.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// Between two looks at the replay of the first backup.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const PUBLISH_EVERY: Duration = Duration::from_millis(500);
@@ -40,7 +47,7 @@ pub enum FollowerState {
 }
 
 impl FollowerState {
-    const ALL: [FollowerState; 4] = [Self::Starting, Self::Following, Self::Stalled, Self::Promoted];
+    pub(crate) const ALL: [FollowerState; 4] = [Self::Starting, Self::Following, Self::Stalled, Self::Promoted];
 
     /// Its name in metrics and in the status.
     pub fn name(self) -> &'static str {
@@ -62,10 +69,13 @@ pub struct FollowerStatus {
     pub problem: Option<String>,
     /// The newest backup that has been read.
     pub backup: Option<u64>,
-    /// The commits that were acknowledged before this time have been replayed, in microseconds since 1970 UTC.
-    pub recovery_us: Option<u64>,
-    /// The time since then. It also grows while the first region is idle, which makes no backups.
+    /// The commits that were acknowledged before the log's clock showed this time have been replayed.
+    pub recovery_time: Option<WallTime>,
+    /// The age of the oldest commit that it may lack. It also grows while the first region is idle, which makes no backups.
+    /// `None` if it is unknown.
     pub lag: Option<Duration>,
+    /// The lag is an upper bound that rests on no wall clock. Otherwise it is an estimate, which `alluvium.max_lag` does not accept.
+    pub is_lag_measured: bool,
     /// Log of the newest backup that has not been replayed.
     pub replay_bytes: u64,
 }
@@ -78,6 +88,22 @@ struct Shown {
     /// The index of its recovery point.
     index: u64,
     branch: BranchId,
+    freshness: Freshness,
+}
+
+/// The state that one poll leaves to the next.
+struct Polling {
+    /// The chunks of the last descriptor, which the next one mostly shares.
+    chunks: KnownChunks,
+    reads: CatalogReads,
+    /// The last moment at which a backup was seen to begin or to be complete.
+    changed_at: Instant,
+}
+
+impl Polling {
+    fn pause(&self) -> Duration {
+        (self.changed_at.elapsed() / POLLS_IN_QUIET_TIME).clamp(POLL_PAUSE.0, POLL_PAUSE.1)
+    }
 }
 
 #[derive(Default)]
@@ -111,6 +137,7 @@ pub struct Follower {
     backups: BackupStore,
     /// The branch's name or number.
     branch: String,
+    clock: WallClock,
     pieces: Arc<Pieces>,
     pages: Arc<BackupPages>,
     metadata: Arc<BackupMetadata>,
@@ -120,12 +147,14 @@ pub struct Follower {
 impl Follower {
     /// Asks the store nothing yet. `config` has the limits of the caches, those of the buffers of all shards together, and the clock.
     pub fn new(backups: BackupStore, branch: &str, config: PageServerConfig) -> Follower {
-        let pieces = Arc::new(Pieces::new(backups.objects().clone(), config.clock.clone()));
+        let pieces = Arc::new(Pieces::new(backups.objects().clone()));
+        let clock = config.clock.clone();
         let log = Arc::new(BackupLog { pieces: pieces.clone(), pages: None });
         let pages = Arc::new(BackupPages::new(config, backups.objects().clone(), log));
         Follower {
             backups,
             branch: branch.to_owned(),
+            clock,
             pieces,
             pages,
             metadata: Arc::default(),
@@ -167,11 +196,18 @@ impl Follower {
             (state.shown, state.failure.clone(), state.is_promoted)
         };
         let Some(shown) = shown else {
-            let (state, problem) = (FollowerState::Starting, failure);
-            return FollowerStatus { state, problem, backup: None, recovery_us: None, lag: None, replay_bytes: 0 };
+            return FollowerStatus {
+                state: FollowerState::Starting,
+                problem: failure,
+                backup: None,
+                recovery_time: None,
+                lag: None,
+                is_lag_measured: false,
+                replay_bytes: 0,
+            };
         };
-        let (replay_bytes, recovery_us) = self.pieces.progress(&self.pages, shown.branch);
-        let is_silent = self.pieces.checked_at.lock().is_some_and(|at| at.elapsed() >= SILENT_AFTER);
+        let (replay_bytes, freshness) = self.pieces.progress(&self.pages, shown.branch);
+        let is_silent = self.pieces.silent_from.lock().is_some_and(|from| Instant::now() >= from);
         let is_full = replay_bytes > 0 && self.pages.is_full();
         let problem = failure
             .or_else(|| is_silent.then(|| "the backup store does not answer".to_owned()))
@@ -182,17 +218,25 @@ impl Follower {
             (_, Some(_)) => FollowerState::Stalled,
             _ => FollowerState::Following,
         };
-        let recovery_us = Some(recovery_us).filter(|time_us| *time_us > 0);
-        let lag = recovery_us.map(|time_us| self.pieces.age_of(time_us));
-        FollowerStatus { state, problem, backup: Some(shown.id), recovery_us, lag, replay_bytes }
+        let now = self.clock.now();
+        FollowerStatus {
+            state,
+            problem,
+            backup: Some(shown.id),
+            recovery_time: freshness.map(|freshness| freshness.recovery_time),
+            lag: freshness.and_then(|freshness| freshness.lag(now)),
+            is_lag_measured: freshness.is_some_and(|freshness| freshness.is_measured),
+            replay_bytes,
+        }
     }
 
     async fn follow(&self) -> String {
         let failures = counter!("alluvium_standby_failures_total");
         failures.increment(0);
-        let mut chunks = KnownChunks::new();
+        let mut polling =
+            Polling { chunks: KnownChunks::new(), reads: CatalogReads::default(), changed_at: Instant::now() };
         loop {
-            let outcome = self.poll(&mut chunks).await;
+            let outcome = self.poll(&mut polling).await;
             let is_first = self.state.lock().shown.is_none();
             let failure = match outcome {
                 Ok(()) => None,
@@ -210,7 +254,7 @@ impl Follower {
                 _ => {}
             }
             failures.increment(u64::from(failure.is_some()));
-            sleep(POLL_EVERY).await;
+            sleep(polling.pause()).await;
         }
         tracing::warn!("{PROMOTED}");
         {
@@ -220,11 +264,15 @@ impl Follower {
         std::future::pending().await
     }
 
-    /// Shows the newest backup, unless it is shown already. `chunks` are those of the last descriptor, which the next one mostly shares.
-    async fn poll(&self, chunks: &mut KnownChunks) -> Result<(), Trouble> {
+    /// Shows the newest backup, unless it is shown already.
+    async fn poll(&self, polling: &mut Polling) -> Result<(), Trouble> {
         let none = || BackupError::NotFound("the store has no complete backup".to_owned());
+        let began_at = Instant::now();
         let (catalog, _) = self.backups.read().await?.ok_or_else(none)?;
-        let (shown, read_at) = (self.state.lock().shown, Instant::now());
+        if polling.reads.note(catalog.last_id, began_at) {
+            polling.changed_at = Instant::now();
+        }
+        let shown = self.state.lock().shown;
         if catalog.is_closed {
             return Err(Trouble::Promoted);
         }
@@ -233,8 +281,8 @@ impl Follower {
         }
         let record = catalog.backups.last().ok_or_else(none)?;
         if shown.is_none_or(|shown| shown.id != record.id) {
-            let (descriptor, read) = self.backups.descriptor_after(&catalog, record, chunks).await?;
-            *chunks = read;
+            let (descriptor, read) = self.backups.descriptor_after(&catalog, record, &polling.chunks).await?;
+            polling.chunks = read;
             let (image, lineage) = (&descriptor.image, descriptor.image.point.lineage);
             if shown.is_some_and(|shown| shown.lineage != lineage) {
                 return Err(diverged(&format!("the database was restored as timeline {}", lineage.timeline)));
@@ -258,15 +306,18 @@ impl Follower {
                 return Err(BackupError::damaged(&descriptor_key(record.id), reason).into());
             }
             if let Some(shown) = shown {
-                // Notes the time of the backup before, if that has been replayed.
+                // Notes the freshness of the backup before, if that has been replayed.
                 self.pieces.progress(&self.pages, shown.branch);
             }
             self.pages.show(&history, manifests).await;
-            self.pieces.show(&descriptor);
+            let freshness = polling.reads.freshness(record, shown.map(|shown| shown.freshness));
+            self.pieces.show(&descriptor, freshness);
             self.metadata.show(&image.point);
-            self.state.lock().shown = Some(Shown { id: record.id, lineage, index: image.point.state.index, branch });
+            self.state.lock().shown =
+                Some(Shown { id: record.id, lineage, index: image.point.state.index, branch, freshness });
+            polling.changed_at = Instant::now();
         }
-        *self.pieces.checked_at.lock() = Some(read_at);
+        *self.pieces.silent_from.lock() = Some(Instant::now() + polling.pause() + SILENT_AFTER);
         Ok(())
     }
 
@@ -278,8 +329,10 @@ impl Follower {
                     .set(f64::from(u8::from(state == status.state)));
             }
             gauge!("alluvium_standby_replay_bytes").set(status.replay_bytes as f64);
-            if let Some(lag) = status.lag {
-                gauge!("alluvium_standby_lag_seconds").set(lag.as_secs_f64());
+            if let Some(id) = status.backup {
+                gauge!("alluvium_standby_backup_id").set(id as f64);
+                // An unknown lag must raise an alert as a great one does.
+                gauge!("alluvium_standby_lag_seconds").set(status.lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64()));
             }
             sleep(PUBLISH_EVERY).await;
         }

@@ -5,12 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Piece, ReadError, RecoveryPoint, find_piece};
 use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
-use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::shard::backup_pages::BackupPages;
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Epoch, Lsn};
@@ -21,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::lag::Freshness;
 use super::metadata::read_only;
 use crate::descriptor::Descriptor;
 
@@ -30,13 +29,15 @@ pub(super) const CACHE_BYTES: u64 = 32 << 20;
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Between two looks of the replica at the shards, while they replay a backup.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// A catalog that was last read this long ago counts as unreachable.
-pub(super) const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// The age that the replica is told while no bound of the lag is known. It exceeds every value of `alluvium.max_lag`.
+const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 86_400);
 
 /// The streams of the newest backup.
 #[derive(Default)]
 struct Streams {
     point: RecoveryPoint,
+    /// `None` before the first backup.
+    freshness: Option<Freshness>,
     /// The starts of its pieces.
     starts: BTreeSet<(BranchId, Lsn)>,
     /// The archive of each stream that has had pieces. A backup whose layers reach its end names none.
@@ -53,14 +54,13 @@ impl Streams {
 /// The state that all readers of the log share.
 pub(super) struct Pieces {
     store: ObjectStore,
-    clock: WallClock,
     streams: watch::Sender<Arc<Streams>>,
     /// Oldest first. It is held during a download, so that a piece is downloaded once.
     pub(super) cache: tokio::sync::Mutex<VecDeque<Arc<Piece>>>,
-    /// The recovery time of the newest backup that the shards have replayed, in microseconds since 1970 UTC.
-    replayed_us: AtomicU64,
-    /// The last time at which the catalog's newest backup was the one that is shown.
-    pub(super) checked_at: Mutex<Option<Instant>>,
+    /// The freshness of the newest backup that the shards have replayed.
+    replayed: Mutex<Option<Freshness>>,
+    /// The moment from which the store counts as unreachable, unless another read of the catalog has succeeded by then.
+    pub(super) silent_from: Mutex<Option<Instant>>,
     /// The reason why the last download failed.
     pub(super) failure: Mutex<Option<String>>,
 }
@@ -70,27 +70,26 @@ fn end_of(chunk: &LogChunk) -> Lsn {
 }
 
 impl Pieces {
-    pub(super) fn new(store: ObjectStore, clock: WallClock) -> Pieces {
+    pub(super) fn new(store: ObjectStore) -> Pieces {
         Pieces {
             store,
-            clock,
             streams: watch::Sender::default(),
             cache: Default::default(),
-            replayed_us: AtomicU64::new(0),
-            checked_at: Mutex::default(),
+            replayed: Mutex::default(),
+            silent_from: Mutex::default(),
             failure: Mutex::default(),
         }
     }
 
     /// Lets readers go on to the ends of a backup.
-    pub(super) fn show(&self, descriptor: &Descriptor) {
+    pub(super) fn show(&self, descriptor: &Descriptor, freshness: Freshness) {
         let point = descriptor.image.point.clone();
         let pieces = descriptor.objects.iter().filter_map(|object| object.piece);
         let starts = pieces.map(|(stream, start, _)| (BranchId(stream), Lsn(start))).collect();
         let mut archives = self.streams().archives.clone();
         archives.retain(|stream, _| point.state.streams.contains_key(stream));
         archives.extend(point.ranges.iter().map(|(stream, range)| (*stream, range.archive)));
-        self.streams.send_replace(Arc::new(Streams { point, starts, archives }));
+        self.streams.send_replace(Arc::new(Streams { point, freshness: Some(freshness), starts, archives }));
         *self.failure.lock() = None;
     }
 
@@ -98,20 +97,17 @@ impl Pieces {
         self.streams.borrow().clone()
     }
 
-    /// The bytes of a branch's stream that `pages` have not replayed, and the recovery time of the newest backup that they have.
-    pub(super) fn progress(&self, pages: &BackupPages, branch: BranchId) -> (u64, u64) {
-        let point = &self.streams().point;
+    /// The bytes of a branch's stream that `pages` have not replayed, and the freshness of the newest backup that they have.
+    pub(super) fn progress(&self, pages: &BackupPages, branch: BranchId) -> (u64, Option<Freshness>) {
+        // Held from the start, so that a caller with older streams cannot replace a later value.
+        let mut freshness = self.replayed.lock();
+        let streams = self.streams();
         let replayed = pages.replayed(branch);
-        let behind_bytes = point.state.end(branch).0.saturating_sub(replayed.unwrap_or(Lsn::ZERO).0);
+        let behind_bytes = streams.point.state.end(branch).0.saturating_sub(replayed.unwrap_or(Lsn::ZERO).0);
         if replayed.is_some() && behind_bytes == 0 {
-            self.replayed_us.fetch_max(point.time_us, Ordering::AcqRel);
+            *freshness = streams.freshness;
         }
-        (behind_bytes, self.replayed_us.load(Ordering::Acquire))
-    }
-
-    /// The time since `time_us`, which is in microseconds since 1970 UTC.
-    pub(super) fn age_of(&self, time_us: u64) -> Duration {
-        Duration::from_micros(self.clock.now().to_unix_us().saturating_sub(time_us))
+        (behind_bytes, *freshness)
     }
 
     /// The piece that holds `position`, which lies before the stream's end. `next`: a piece starts here.
@@ -240,7 +236,7 @@ impl LogClient for BackupLog {
 
     /// The replica's report fails while the catalog is not being read, which `pg_stat_wal_receiver` then shows.
     async fn status_for(&self, stream: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
-        let is_silent = self.pieces.checked_at.lock().is_none_or(|at| at.elapsed() >= SILENT_AFTER);
+        let is_silent = self.pieces.silent_from.lock().is_none_or(|from| Instant::now() >= from);
         if is_silent && matches!(asker, StatusCaller::Replica(_)) && self.replayed(stream).is_some() {
             return Err(LogError::Unavailable { reason: "the backups are not being followed".to_owned() });
         }
@@ -248,7 +244,8 @@ impl LogClient for BackupLog {
     }
 
     fn backup_age(&self, stream: BranchId) -> Option<Duration> {
-        Some(self.pieces.age_of(self.pieces.progress(self.pages.as_ref()?, stream).1))
+        let (_, freshness) = self.pieces.progress(self.pages.as_ref()?, stream);
+        Some(freshness.and_then(|freshness| freshness.bound()).unwrap_or(UNKNOWN_AGE))
     }
 
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {

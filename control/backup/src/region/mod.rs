@@ -12,9 +12,11 @@
 //! 3. Its replica reads no log that the shards lack. When they cannot go on, it falls behind and its reads do not wait.
 //! 4. A promotion fences the first region before it changes the store of backups.
 //! 5. A switchover can be revoked until its stop of writes is final, and can only be completed from then on.
+//! 6. `alluvium.max_lag` relies only on a lag that was measured without wall clocks (`lag.rs`).
 
 mod follower;
 pub(crate) mod handover;
+mod lag;
 mod log;
 mod metadata;
 mod promotion;
@@ -23,5 +25,6 @@ mod switchover;
 mod tests;
 
 pub use follower::{Follower, FollowerState, FollowerStatus};
+pub use lag::LagMeter;
 pub use promotion::{Fencing, Promotion};
 pub use switchover::Switchover;

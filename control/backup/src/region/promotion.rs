@@ -3,9 +3,8 @@
 //! The fence is that of a restore: the first region's log stops when it next writes a recovery point, and never starts again. Its
 //! store is otherwise unchanged, so the last point can still be backed up.
 
-use std::time::Duration;
-
 use alluvium_logstore::archive::{LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence};
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::{SwapError, Versioned};
 
 use crate::Stores;
@@ -19,8 +18,6 @@ use crate::writer::BackupWriter;
 
 /// Attempts to fence beside a log that still writes recovery points.
 const ATTEMPTS: usize = 8;
-/// The retention of the writer that makes the last backups. It must delete none.
-const KEEP_ALL: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// The first region's side of a promotion.
 pub struct Fencing {
@@ -32,7 +29,7 @@ pub struct Fencing {
 impl Fencing {
     /// Asks the stores nothing yet.
     pub fn new(old: Stores, backups: BackupStore) -> Fencing {
-        Fencing { writer: BackupWriter::new(old.clone(), backups.clone(), KEEP_ALL).collecting_later(), old, backups }
+        Fencing { writer: BackupWriter::new(old.clone(), backups.clone()).for_promotion(), old, backups }
     }
 
     /// The old store's recovery object. Refused unless the backups are of its database.
@@ -77,23 +74,22 @@ impl Fencing {
         Err(BackupError::Unavailable(format!("object {RECOVERY_OBJECT:?} of the old store keeps changing")))
     }
 
-    /// Backs up the old store's recovery point, unless the newest backup has it or the store is closed. `now_us` is the wall clock in
-    /// microseconds since 1970 UTC.
-    pub async fn back_up(&mut self, now_us: u64, progress: &Progress) -> Result<(), BackupError> {
+    /// Backs up the old store's recovery point, unless the newest backup has it or the store is closed.
+    pub async fn back_up(&mut self, now: WallTime, progress: &Progress) -> Result<(), BackupError> {
         if self.backups.read().await?.is_some_and(|(catalog, _)| catalog.is_closed) {
             return Ok(());
         }
         let point = self.writer.source_point().await?;
         let newest = self.backups.open(None, true).await?.1.image.point;
-        if (newest.lineage, newest.state.index) == (point.lineage, point.state.index) {
+        if newest.position() >= point.position() {
             return Ok(());
         }
-        self.warm_up(now_us, progress).await
+        self.warm_up(now, progress).await
     }
 
     /// Makes a backup in any case, so that the next one need not list the store or wait for layers.
-    pub async fn warm_up(&mut self, now_us: u64, progress: &Progress) -> Result<(), BackupError> {
-        self.writer.run(BackupKind::Continuous, now_us, progress).await.map(drop)
+    pub async fn warm_up(&mut self, now: WallTime, progress: &Progress) -> Result<(), BackupError> {
+        self.writer.run(BackupKind::Continuous, now, progress).await.map(drop)
     }
 }
 
@@ -140,7 +136,7 @@ impl Promotion {
         backups.close().await?;
         let (newest, state) =
             backups.open(None, true).await.map(|(record, found)| (record.id, found.image.point.state))?;
-        // Backups are ordered by the clocks of log nodes, so the newest need not be the last.
+        // An earlier promotion may have closed the store before the last commits were backed up.
         if least.streams.iter().any(|(stream, found)| state.end(*stream) < found.end_lsn) {
             return Err(BackupError::Refused(format!(
                 "backup {newest}, the newest, lacks commits of the old store, and no region accepts writes: run `alluvium ctl \

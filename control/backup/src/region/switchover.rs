@@ -12,6 +12,7 @@ use std::time::Duration;
 use alluvium_cluster::write_stop::WriteStop;
 use alluvium_logstore::archive::{Lineage, LogState};
 use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
@@ -58,13 +59,12 @@ impl Switchover {
     }
 
     /// Fences the primaries, backs up all commits, and makes the stop final. It may be cancelled or repeated, and until it has succeeded,
-    /// [`Switchover::abort`] may follow. `now_us` is the wall clock in microseconds since 1970 UTC. Returns the state
-    /// that the backup has.
+    /// [`Switchover::abort`] may follow. Returns the state that the backup has.
     pub async fn drain(
         &self,
         stop: WriteStop,
         fencing: &mut Fencing,
-        now_us: u64,
+        now: WallTime,
         progress: &Progress,
     ) -> Result<LogState, BackupError> {
         for _ in 0..ROUNDS {
@@ -76,7 +76,7 @@ impl Switchover {
                 concurrently(SMALL_REQUESTS, live.iter().map(|branch| self.fence(*branch, deadline)).collect()).await?;
             let ends: BTreeMap<BranchId, Lsn> = live.into_iter().zip(ends).collect();
             wait_until_archived(&*self.log, &*self.metadata).await?;
-            fencing.back_up(now_us, progress).await?;
+            fencing.back_up(now, progress).await?;
             let point = self.backups.open(None, true).await?.1.image.point;
             let lengths = self.log.stream_lengths().await?;
             let is_saved = |(branch, end): (&BranchId, &Lsn)| {
@@ -94,7 +94,7 @@ impl Switchover {
             return Ok(point.state);
         }
         Err(BackupError::Refused(
-            "the newest backup still lacks commits: a compute of an earlier release keeps writing, or the clock was set back".to_owned(),
+            "the newest backup still lacks commits: a compute of an earlier release keeps writing".to_owned(),
         ))
     }
 

@@ -1,21 +1,24 @@
-//! The log and the metadata map of a regional standby. Whole standbys are tested in the simulator and with processes.
+//! The log, the lag and the metadata map of a regional standby. Whole standbys are tested in the simulator and with processes.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Piece, RecoveryPoint, piece_key};
 use alluvium_logstore::client::{LogChunk, LogClient, LogError, MetadataClient, MetadataValue};
-use alluvium_pageserver::config::WallClock;
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
+use tokio::time::{Instant, sleep};
 
+use super::lag::{CatalogReads, Samples};
 use super::log::{BackupLog, CACHE_BYTES, Pieces};
 use super::metadata::BackupMetadata;
 use crate::descriptor::Descriptor;
 use crate::image::Image;
-use crate::record::BackupKind;
+use crate::record::{BackupKind, BackupRecord};
 
 const STREAM: BranchId = BranchId(1);
 const ARCHIVE: ArchiveId = ArchiveId(9);
@@ -29,7 +32,7 @@ async fn log_of(count: u64, group_bytes: u64) -> (BackupLog, ObjectStore) {
         let piece = Piece { branch: STREAM, chunks: vec![group(start), group(start + group_bytes)] };
         store.put(&piece_key(ARCHIVE, STREAM, Lsn(start)), piece.encode(ARCHIVE)).await.unwrap();
     }
-    (BackupLog { pieces: Arc::new(Pieces::new(store.clone(), WallClock::new(|| 0))), pages: None }, store)
+    (BackupLog { pieces: Arc::new(Pieces::new(store.clone())), pages: None }, store)
 }
 
 fn show(log: &BackupLog, range: Range<u64>) {
@@ -37,7 +40,9 @@ fn show(log: &BackupLog, range: Range<u64>) {
     point.state.streams.entry(STREAM).or_default().end_lsn = Lsn(range.end);
     point.ranges.insert(STREAM, ArchivedRange { archive: ARCHIVE, begin: Lsn(range.start), end: Lsn(range.end) });
     let record = crate::tests::record(1, BackupKind::Continuous, 0);
-    log.pieces.show(&Descriptor { record, image: Image { point, manifests: Vec::new() }, objects: Vec::new() });
+    let freshness = CatalogReads::default().freshness(&record, None);
+    log.pieces
+        .show(&Descriptor { record, image: Image { point, manifests: Vec::new() }, objects: Vec::new() }, freshness);
 }
 
 #[tokio::test]
@@ -93,4 +98,50 @@ async fn only_volatile_keys_can_be_written_and_they_outlast_a_backup() {
     metadata.show(&RecoveryPoint::default());
     assert_eq!(states.next().await, Some(0));
     assert!(metadata.get("compute/nodes/own").await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_is_complete_until_the_last_sample_that_it_has_reached() {
+    let began_at = Instant::now();
+    let at = |second: u64| began_at + Duration::from_secs(second);
+    let ends = |length: u64| [(STREAM, length)].into();
+    let mut samples = Samples::default();
+    for (second, length) in [(1, 10), (2, 20), (3, 20), (4, 30)] {
+        samples.add(at(second), ends(length));
+    }
+    assert_eq!(
+        [5, 10, 29, 30].map(|end| samples.complete_until(&ends(end))),
+        [None, Some(at(1)), Some(at(3)), Some(at(4))]
+    );
+    samples.note_backup(ends(30));
+    samples.add(at(5), ends(30));
+    assert_eq!(samples.complete_until(&ends(30)), Some(at(5)), "an idle log keeps its backup complete");
+
+    // Beyond their bound the samples are thinned, which may only make the answer earlier.
+    for second in 31..1000 {
+        samples.add(at(second), ends(second));
+    }
+    assert!((Some(at(950))..=Some(at(990))).contains(&samples.complete_until(&ends(990))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_of_a_standby_is_measured_without_wall_clocks_or_not_relied_on() {
+    let seconds = Duration::from_secs;
+    let backup = |id, lag| BackupRecord { lag, ..crate::tests::record(id, BackupKind::Continuous, 1_000_000_000) };
+    let now = WallTime::from_unix_us(1_000_000_000);
+    let mut reads = CatalogReads::default();
+    reads.note(4, Instant::now());
+    let first = reads.freshness(&backup(4, Some(seconds(2))), None);
+    assert_eq!((first.bound(), first.lag(now.after(seconds(9)))), (None, Some(seconds(9))));
+    assert_eq!(first.lag(now.before(seconds(600))), None, "a time in the future is not a lag of zero");
+
+    // Backup 5 takes its number soon after the first read, and its upload hangs for 40 seconds.
+    sleep(seconds(40)).await;
+    reads.note(5, Instant::now());
+    let second = reads.freshness(&backup(5, Some(seconds(2))), Some(first));
+    for wrong in [now.before(seconds(600)), now, now.after(seconds(600))] {
+        assert_eq!((second.bound(), second.lag(wrong)), (Some(seconds(42)), Some(seconds(42))));
+    }
+    let unmeasured = reads.freshness(&backup(6, None), Some(second));
+    assert_eq!((unmeasured.is_measured, unmeasured.bound()), (false, Some(seconds(42))));
 }

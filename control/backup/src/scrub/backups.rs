@@ -36,7 +36,7 @@ impl Pass<'_> {
                 match self.check_duplicated(backups, record.id, &chunk, is_sound).await? {
                     Some(_) => drop(sound_chunks.insert(chunk)),
                     // Otherwise the next backup would share it.
-                    None if backups.lists(record.id).await? => backups.add_suspects(&[chunk]).await?,
+                    None if backups.keeps(record.id).await? => backups.add_suspects(&[chunk]).await?,
                     None => break,
                 }
             }
@@ -53,7 +53,7 @@ impl Pass<'_> {
             return Ok(Vec::new());
         };
         // The first backup may have written both since they were read.
-        if catalog.backups.is_empty() {
+        if catalog.kept().next().is_none() {
             return Ok(Vec::new());
         }
         let damaged_point = match point {
@@ -75,7 +75,7 @@ impl Pass<'_> {
             store.swap(IDENTITY_OBJECT, identity.as_ref(), Bytes::from_static(BACKUPS_IDENTITY)).await?;
             self.found(repaired(IDENTITY_OBJECT, identity.is_some())).await;
         }
-        Ok(catalog.backups)
+        Ok(catalog.kept().cloned().collect())
     }
 
     /// Checks an object of the backup `id` that holds its contents twice, and returns these unless both copies are lost.
@@ -89,10 +89,10 @@ impl Pass<'_> {
         let found = backups.objects().read_versioned(key).await?;
         let Some((found, copy)) = found.as_ref().and_then(|found| Some((found, sound_copy(&found.bytes)?))) else {
             // A backup is taken off the list before its objects are deleted.
-            if backups.lists(id).await? {
+            if backups.keeps(id).await? {
                 let remedy = format!(
                     "backup {id} cannot be restored, and old backups are not deleted. Run `alluvium ctl backup create`, then \
-                     `alluvium ctl backup delete {id}`"
+                     `alluvium ctl backup delete {id} --purge`"
                 );
                 let fault = if found.is_some() { ALTERED } else { MISSING };
                 self.found(Finding::new(Outcome::Lasting, &of_backups(key), fault, &remedy)).await;
@@ -105,11 +105,5 @@ impl Pass<'_> {
         }
         self.pace(found.bytes.len() as u64).await;
         Ok(Some(copy))
-    }
-}
-
-impl BackupStore {
-    async fn lists(&self, id: u64) -> Result<bool, BackupError> {
-        Ok(self.list().await?.iter().any(|record| record.id == id))
     }
 }

@@ -26,6 +26,7 @@ use alluvium_logstore::archive::{
 };
 use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
 use alluvium_logstore::findings::{self, Report};
+use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::damage::STAGED_PREFIX;
 use alluvium_storage::object::Finding;
@@ -45,9 +46,9 @@ const NOT_REWRITTEN: &str = "the log leader has not rewritten it, and disaster r
 const REWRITTEN: &str = "the log leader has rewritten it";
 
 /// Reports a finding, and records its event at once: a backup may run without a monitor.
-pub(crate) async fn publish(metadata: &dyn MetadataClient, now_us: u64, finding: &Finding) {
+pub(crate) async fn publish(metadata: &dyn MetadataClient, now: WallTime, finding: &Finding) {
     findings::report(metadata, finding).await;
-    if let Err(error) = record_reports(metadata, now_us).await {
+    if let Err(error) = record_reports(metadata, now.to_unix_us()).await {
         tracing::debug!(%error, "cannot record the corruption found in storage; the health monitor will retry");
     }
 }
@@ -58,8 +59,8 @@ pub(crate) struct Scrubber {
     pub(crate) metadata: Arc<dyn MetadataClient>,
     pub(crate) stores: Stores,
     pub(crate) backups: Option<BackupStore>,
-    /// The wall clock, in microseconds since 1970 UTC.
-    pub(crate) clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// The wall clock of this process.
+    pub(crate) clock: Box<dyn Fn() -> WallTime + Send + Sync>,
 }
 
 /// A stream and the start of its next piece.

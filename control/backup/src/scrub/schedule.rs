@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
 use alluvium_logstore::findings::{self, Report};
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -16,9 +17,9 @@ use crate::catalog::OF_BACKUPS;
 
 const SCHEDULE: &str = "volatile/scrubber";
 /// Between two passes.
-const PAUSE_US: u64 = 24 * 3_600_000_000;
+const PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Between two checks of lasting damage. Also the time after which an interrupted pass is resumed.
-const RETRY_US: u64 = 600_000_000;
+const RETRY: Duration = Duration::from_secs(600);
 /// Between two looks at the schedule, and between two updates of the position.
 const TICK: Duration = Duration::from_secs(10);
 /// A report about a backup that no recheck has renewed for this long is of a store that is no longer used.
@@ -29,8 +30,9 @@ const SWAPS: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Schedule {
-    /// Wall clock at which a pass begins or is resumed, in microseconds since 1970 UTC.
-    due_us: u64,
+    /// The time at which a pass begins or is resumed.
+    #[serde(rename = "due_us")]
+    due: WallTime,
     /// The stream and the start of the next piece, in an unfinished pass.
     position: Option<(u64, u64)>,
 }
@@ -75,7 +77,7 @@ impl Scrubber {
             if let Err(error) = self.scrub_if_due(&mut has_failed).await {
                 tracing::debug!(%error, "cannot access the schedule of storage integrity checks");
             }
-            if rechecked.elapsed() >= Duration::from_micros(RETRY_US) {
+            if rechecked.elapsed() >= RETRY {
                 if has_failed || findings::lasting(&*self.metadata).await.is_ok_and(|reports| !reports.is_empty()) {
                     let outcome = self.recheck(BYTES_PER_SECOND).await;
                     has_failed = outcome
@@ -100,18 +102,20 @@ impl Scrubber {
     }
 
     async fn scrub_if_due(&self, has_failed: &mut bool) -> Result<(), LogError> {
-        let (metadata, now_us) = (&*self.metadata, &self.clock);
+        let metadata = &*self.metadata;
+        let now = &self.clock;
         let Some(found) = metadata.get(SCHEDULE).await? else {
-            return Schedule { due_us: now_us() + PAUSE_US, position: None }.store(metadata, None).await.map(drop);
+            return Schedule { due: now().after(PAUSE), position: None }.store(metadata, None).await.map(drop);
         };
         let schedule: Schedule = serde_json::from_slice(&found.bytes).unwrap_or_default();
-        // A later time is that of a clock that was ahead.
-        if (now_us() + 1..=now_us() + 2 * PAUSE_US).contains(&schedule.due_us) {
+        // A wrong clock only makes a pass early. A much later time is that of a clock that was ahead, and delays nothing.
+        let due = schedule.due.trusting_clocks();
+        if now().trusting_clocks() < due && due <= now().after(2 * PAUSE).trusting_clocks() {
             return Ok(());
         }
         let position = Mutex::new(schedule.position.map(|(branch, start)| (BranchId(branch), Lsn(start))));
         let unfinished = || Schedule {
-            due_us: now_us() + RETRY_US,
+            due: now().after(RETRY),
             position: position.lock().map(|(branch, start)| (branch.0, start.0)),
         };
         let Some(mut version) = unfinished().store(metadata, Some(found.version)).await? else { return Ok(()) };
@@ -125,8 +129,7 @@ impl Scrubber {
         };
         *has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "storage integrity check failed")).is_err();
         let is_archive_read = *position.lock() == Some(END);
-        let next =
-            if is_archive_read { Schedule { due_us: now_us() + PAUSE_US, position: None } } else { unfinished() };
+        let next = if is_archive_read { Schedule { due: now().after(PAUSE), position: None } } else { unfinished() };
         next.store(metadata, Some(version)).await.map(drop)
     }
 }

@@ -12,7 +12,25 @@ const OF_KINDS: &[(&str, &str)] = &[
         "archive.late",
         "Check the object store, and the log nodes' credentials and route to it. Keep the log's disks meanwhile.",
     ),
-    ("backup.failing", "Check the backup store, then run `alluvium ctl backup create` or `verify` again."),
+    ("backup.failing", "Check the backup store, then run `alluvium ctl backup create` again."),
+    (
+        "backup.late",
+        "Check the backup store and the route to it. The loss of this region would lose the commits of that time.",
+    ),
+    ("backup.old", "Run `alluvium ctl backup create`, and check the job that should have done so."),
+    ("backup.unverified", "Run `alluvium ctl backup verify`, and read the log of the process that has --backup-to."),
+    (
+        "backup.verification_failed",
+        "Run `alluvium ctl backup create`, which replaces damaged copies, and then `verify`.",
+    ),
+    (
+        "backup.key_missing",
+        "Put the earlier key back as a further line of the key, and run `alluvium ctl encryption rotate` with --backup-to.",
+    ),
+    (
+        "standby.behind",
+        "Run `alluvium ctl standby` against it, which names the cause. A promotion does not need the standby.",
+    ),
     (
         "storage.damaged",
         "Run `alluvium ctl repair`, with --from if the page servers have no backup store. It reports any data loss.",

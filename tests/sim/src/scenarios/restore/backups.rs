@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_backup::region::LagMeter;
 use alluvium_backup::{BackupError, BackupKind, BackupStore, BackupWriter, Progress, Stores};
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
@@ -42,14 +43,15 @@ pub struct Backups {
 impl Backups {
     /// Runs both processes until it is dropped.
     pub async fn run(self) {
-        tokio::join!(biased; self.run_control(), self.run_ctl());
+        let meter = LagMeter::new(self.cluster.log.clone());
+        tokio::join!(biased; meter.run(), self.run_control(&meter), self.run_ctl());
     }
 
     /// Backs up again and again, in processes that may be killed.
-    async fn run_control(&self) {
+    async fn run_control(&self, meter: &Arc<LagMeter>) {
         loop {
             let budget = budget(&self.dice, 60, 120);
-            let mut writer = self.start_writer(&budget);
+            let mut writer = self.start_writer(&budget).with_meter(meter.clone());
             for _ in 0..self.dice.between(1, 8) {
                 sleep(self.dice.between(100, 2_000)).await;
                 self.back_up(&mut writer, BackupKind::Continuous, &budget).await;
@@ -71,7 +73,7 @@ impl Backups {
         let backups = BackupStore::new(client(&self.target), self.dice.next());
         let has_retention = self.has_retention || !self.completed.lock().ends.is_empty();
         let retention = if has_retention && self.dice.percent(50) { WRONG_RETENTION } else { RETENTION };
-        BackupWriter::new(Stores::single(client(&self.source)), backups, retention)
+        BackupWriter::new(Stores::single(client(&self.source)), backups).with_initial_retention(Some(retention))
     }
 
     async fn back_up(&self, writer: &mut BackupWriter, kind: BackupKind, budget: &Budget) {
@@ -79,7 +81,7 @@ impl Backups {
         let outcome = async {
             // The backup has this point, or a later one.
             let point = writer.source_point().await?;
-            Ok((point, writer.run(kind, process.clock_us(), &Progress::default()).await?))
+            Ok((point, writer.run(kind, process.now(), &Progress::default()).await?))
         };
         match outcome.await {
             Ok((point, record)) => {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_logstore::time::WallTime;
 use parking_lot::Mutex;
 
 use super::{Dice, now_us, sleep};
@@ -42,11 +43,19 @@ impl Process {
         }
         reading_us
     }
+
+    /// The same as a [`WallTime`].
+    pub fn now(self) -> WallTime {
+        WallTime::from_unix_us(self.clock_us())
+    }
 }
 
-/// The true time at which the log's clock showed `reading_us`.
-pub fn true_time_us(reading_us: u64) -> u64 {
-    *LOG_READINGS.lock().get(&reading_us).expect("the time of a recovery point is a reading of the log's clock")
+/// The true time at which the log's clock showed `reading`.
+pub fn true_time_us(reading: WallTime) -> u64 {
+    *LOG_READINGS
+        .lock()
+        .get(&reading.to_unix_us())
+        .expect("the time of a recovery point is a reading of the log's clock")
 }
 
 /// Makes the clocks wrong and right again, until the seed ends.

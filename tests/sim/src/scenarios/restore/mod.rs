@@ -193,7 +193,9 @@ async fn simulate(dice: Dice) -> Restores {
             for id in &completed.on_demand {
                 assert!(listed.iter().any(|record| record.id == *id), "backup {id} was deleted within the retention");
             }
-            verify_objects(&backups, None, &Progress::default()).await.expect("the newest backup is whole");
+            let lease = backups.lease(None).await.expect("a backup");
+            let id = Some(lease.backup());
+            lease.during(verify_objects(&backups, id, &Progress::default())).await.expect("the newest backup is whole");
             bucket = if way == Way::PromoteBackup { second.clone() } else { Bucket::of_seed() };
             second = Bucket::of_seed();
         } else {
@@ -206,9 +208,9 @@ async fn simulate(dice: Dice) -> Restores {
         let summary = restore(&dice, &bucket, &source, &report).await;
         tracing::info!(?summary, "restored");
         let promised_us = match way {
-            Way::Archive => true_time_us(summary.time_us).max(disaster_us.saturating_sub(MAX_LAG_US)),
+            Way::Archive => true_time_us(summary.time).max(disaster_us.saturating_sub(MAX_LAG_US)),
             Way::Survivor => disaster_us,
-            Way::PromoteBackup | Way::CopyBackup => true_time_us(summary.time_us),
+            Way::PromoteBackup | Way::CopyBackup => true_time_us(summary.time),
         };
         let (restored, _) = RecoveryObject::read(&plain(&bucket)).await.expect("a store").expect("a restored one");
         for BranchSummary { branch, .. } in &summary.branches {
@@ -275,7 +277,7 @@ async fn restore(dice: &Dice, bucket: &Bucket, source: &Source, report: &Mutex<R
     loop {
         let budget = budget(dice, 50, 150);
         let target = Stores::single(bucket.client(dice, &Gate::open(), budget.clone()));
-        let renewal = Renewal { identity: dice.uuid(), archive: dice.next(), now_us: Process::Ctl.clock_us() };
+        let renewal = Renewal { identity: dice.uuid(), archive: dice.next(), now: Process::Ctl.now() };
         let restored = async { Restore::plan(target, source.clone()).await?.run(renewal, &Progress::default()).await };
         match restored.await {
             Ok(summary) => return summary,

@@ -1,6 +1,7 @@
 //! A regional standby beside the continuous backup. It follows one branch, whose log and pages must equal those that were sent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_backup::BackupStore;
 use alluvium_backup::region::Follower;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use super::clocks::Process;
 use super::cluster::Shared;
 use super::store::{Bucket, Budget, Gate};
-use super::{Dice, Restores, sleep};
+use super::{Dice, Restores, now_us, sleep};
 
 /// Runs until it is dropped. `shown` is the branch, and the position in its stream that has been read.
 pub async fn follow(
@@ -53,7 +54,9 @@ pub async fn follow(
         let branch = snapshot.branch(&name).expect("it is served").branch;
         tokio::join!(check_stream(&*log, branch, &first, &report), async {
             loop {
+                let age = log.backup_age(branch).expect("the log is read from backups");
                 let end = log.status(branch).await.expect("the status is in memory").durable_lsn;
+                check_lag(age, (branch, end), &first);
                 *shown.lock() = Some((branch, end));
                 let compared = check_pages(&*pages, (&snapshot, branch, end), &first).await;
                 report.lock().standby_pages += compared;
@@ -65,6 +68,16 @@ pub async fn follow(
         biased;
         reason = follower.run() => assert!(reason.contains("has no branch"), "the regional standby has stopped: {reason}"),
         _ = check => {}
+    }
+}
+
+/// Checks the age that `alluvium.max_lag` relies on: no commit beyond `end` may have been acknowledged longer ago.
+fn check_lag(age: Duration, (branch, end): (BranchId, Lsn), first: &Shared) {
+    let ledger = first.ledger.lock();
+    let missing = ledger.groups.get(&branch).into_iter().flatten().find(|(chunk, _)| chunk.start_lsn >= end);
+    if let Some((_, Some(acknowledged_us))) = missing {
+        let true_lag = Duration::from_micros(now_us() - acknowledged_us);
+        assert!(true_lag <= age, "the standby reports a lag of {age:?}, and is {true_lag:?} behind");
     }
 }
 

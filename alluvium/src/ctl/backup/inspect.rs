@@ -25,7 +25,7 @@ use alluvium_types::functions::EvalContext;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
-use super::output::message;
+use crate::ctl::output::message;
 use crate::options::backup::renewal;
 use crate::process::shell;
 use crate::roles::dev::pages;

@@ -3,6 +3,8 @@
 //! The manifests in a store may be ahead of the point or behind it. Records beyond the point are hidden, as they are from a branch.
 //! A split that the point does not know is adopted. A shard without a manifest gets the one that a page server would give it.
 
+mod known;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::archive::RecoveryPoint;
@@ -18,6 +20,8 @@ use alluvium_storage::object::{ObjectStore, RetryPolicy, SwapError};
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
+pub(crate) use self::known::KnownBranches;
+use self::known::{BranchState, StoredManifests};
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
 use crate::memory_metadata::MemoryMetadata;
@@ -36,9 +40,6 @@ pub(crate) struct Image {
 
 /// The log that shards need beyond their layers: for each stream, its consumers and their positions.
 pub(crate) type Consumers = BTreeMap<BranchId, BTreeMap<String, Lsn>>;
-
-/// Manifests as they were last read.
-pub(crate) type KnownManifests = BTreeMap<(BranchId, ShardId), Manifest>;
 
 /// The purpose for which manifests are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,18 +72,17 @@ impl Image {
         fence: Option<Generation>,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
         let reading = fence.map_or(Reading::Plan, Reading::Fence);
-        Image::capture_as(store, point, trusted, reading, &mut KnownManifests::new()).await
+        Image::capture_as(store, point, trusted, reading, &mut KnownBranches::default()).await
     }
 
-    /// [`Image::capture`] for any purpose. A backup does not read the parts of manifests again that an earlier call has left in `known`.
+    /// [`Image::capture`] for any purpose. A backup reads only what has changed since earlier calls with the same `known`.
     pub(crate) async fn capture_as(
         store: &ObjectStore,
         point: &RecoveryPoint,
         trusted: &BTreeMap<BranchId, Lsn>,
         reading: Reading,
-        known: &mut KnownManifests,
+        known: &mut KnownBranches,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
-        let before = std::mem::take(known);
         let (metadata, directory) = MemoryMetadata::of(point.state.clone());
         if directory.load().await?.branches.is_empty() {
             // A recovery point can precede the first page server's record of main.
@@ -90,6 +90,9 @@ impl Image {
             directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await?;
         }
         let snapshot = directory.load().await?;
+        known.begin_image(&snapshot);
+        let parents: BTreeSet<BranchId> =
+            snapshot.branches.values().filter_map(|record| Some(record.parent?.0)).collect();
         let scratch = ObjectStore::memory(RetryPolicy::none());
         let (mut layouts, mut manifests, mut ahead) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
         // Parents have lower numbers than their children.
@@ -107,10 +110,23 @@ impl Image {
             let inherited = record.parent.and_then(|(parent, _)| layouts.get(&parent).copied());
             let least = inherited.filter(|layout: &ShardLayout| layout.is_split_of(record.layout));
             let least = least.unwrap_or(record.layout);
-            let (layout, found) = read_shards((store, &before), branch, least, point.lineage.timeline, reading).await?;
-            layouts.insert(branch, layout);
             let position = trusted.get(&branch).copied().unwrap_or(point.state.end(branch));
             let lsn = position.advance(begin_of(record).0);
+            let state = BranchState::of(point.lineage, &snapshot, &history, least, lsn);
+            if let Some(reused) = known.reusable(point, &history, &state) {
+                let layout = reused.first().expect("a branch has a shard").layout;
+                // A child without manifests of its own begins with these.
+                for manifest in reused.iter().filter(|_| parents.contains(&branch)) {
+                    scratch.put(&key_of(branch, manifest.shard), manifest.encode()).await?;
+                }
+                manifests.extend_from_slice(reused);
+                layouts.insert(branch, layout);
+                directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, layout)))).await?;
+                continue;
+            }
+            let (layout, found) =
+                read_shards((store, &known.stored), branch, least, point.lineage.timeline, reading).await?;
+            layouts.insert(branch, layout);
             for manifest in found {
                 let key = key_of(branch, manifest.shard);
                 if manifest.durable_lsn > lsn {
@@ -125,8 +141,9 @@ impl Image {
                     ))
                 })?;
                 scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
-                known.insert((branch, manifest.shard), manifest);
+                known.stored.insert((branch, manifest.shard), manifest);
             }
+            let first = manifests.len();
             for shard in layout.ids() {
                 let owner =
                     ManifestOwner::attach(&scratch, None, &history, (shard, layout), (Uuid::nil(), Generation(0)));
@@ -134,6 +151,9 @@ impl Image {
                     BackupError::Damaged(format!("object {:?} is missing or invalid: {error}", key_of(branch, shard)))
                 })?;
                 manifests.push(owner.manifest().await);
+            }
+            if !ahead.contains_key(&branch) {
+                known.note(&history, state, &manifests[first..]);
             }
             directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, layout)))).await?;
         }
@@ -195,7 +215,7 @@ fn unplaced(record: BranchRecord, layout: ShardLayout) -> BranchRecord {
 
 /// The manifests that a branch has, and the layout of the furthest split that they show.
 async fn read_shards(
-    store: (&ObjectStore, &KnownManifests),
+    store: (&ObjectStore, &StoredManifests),
     branch: BranchId,
     mut layout: ShardLayout,
     timeline: u32,
@@ -220,7 +240,7 @@ async fn read_shards(
 }
 
 async fn read_shard(
-    (store, known): (&ObjectStore, &KnownManifests),
+    (store, known): (&ObjectStore, &StoredManifests),
     branch: BranchId,
     shard: ShardId,
     timeline: u32,

@@ -1,34 +1,46 @@
 //! Backups as jobs of a long-running process, for the admin API. Their state lies in the stores; only their progress is in memory.
 
+mod health;
+mod standbys;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
 use alluvium_cluster::health::events::{self, Event};
-use alluvium_logstore::archive::{RecoveryObject, RecoveryPointRecord};
+use alluvium_logstore::archive::{Lineage, RecoveryObject, RecoveryPointRecord};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::findings;
+use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::Finding;
 use async_trait::async_trait;
-use metrics::{counter, gauge};
+use metrics::counter;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::health::Findings;
+pub use self::health::Readiness;
+pub use self::standbys::StandbyReport;
 use crate::Stores;
-use crate::catalog::BackupStore;
+use crate::catalog::{BackupStore, Listing, Retention, RetentionChange, Verification};
 use crate::copy::Progress;
 use crate::error::BackupError;
 use crate::install::Renewal;
 use crate::record::{BackupKind, BackupRecord};
+use crate::region::LagMeter;
 use crate::restore::{Restore, Source, Summary};
 use crate::scrub::{Scrubber, make_due, publish};
 use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
 use crate::verify::verify_objects;
 use crate::writer::BackupWriter;
 
-/// Between two looks at the log's note of its recovery point.
+/// Between two looks at the log's note of its recovery point, while the log has commits that no backup has.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
+/// The same while it has none.
+const FOLLOW_IDLE_EVERY: Duration = Duration::from_secs(1);
 /// Pause of a continuous backup after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A listing of backups waits this long for the cluster's own store.
@@ -41,6 +53,13 @@ const PROMOTED: &str = "the backup store has been promoted, so another cluster m
 pub trait Inspector: Send + Sync {
     /// Starts a database from a backup without changing it, and checks its pages, tables and indexes.
     async fn inspect(&self, id: u64) -> Result<(), BackupError>;
+
+    /// Opens the key ring of the store of backups with the key as its source has it now, and not with keys from memory. Unless
+    /// `is_forced`, it may repeat a recent answer while nothing is known to have changed.
+    async fn check_key(&self, is_forced: bool) -> Result<(), BackupError>;
+
+    /// The metrics of the process at an admin address, in Prometheus's text format. The caller limits the time.
+    async fn fetch_metrics(&self, address: &str) -> Result<String, String>;
 
     /// Fails unless the log's nodes confirm that they have no leader.
     async fn confirm_no_leader(&self) -> Result<(), BackupError>;
@@ -55,10 +74,16 @@ pub struct Backups {
     /// The URL of the store, for people.
     pub url: String,
     pub store: BackupStore,
-    /// Age at which backups are deleted.
-    pub retention: Duration,
+    /// The retention of a database that has none yet.
+    pub initial_retention: Option<Duration>,
     /// Each recovery point is backed up.
     pub is_continuous: bool,
+    /// The interval at which the newest backup is verified. `None`: never.
+    pub verify_every: Option<Duration>,
+    /// The age at which the newest backup is a problem, without continuous backups. `None`: none.
+    pub max_age: Option<Duration>,
+    /// The admin addresses of the regional standbys that are watched.
+    pub standbys: Vec<String>,
 }
 
 /// The work of a job.
@@ -66,8 +91,10 @@ pub struct Backups {
 pub enum JobKind {
     /// Making a backup.
     Backup(BackupKind),
-    /// Verifying one.
+    /// Verifying one on request.
     Verify,
+    /// Verifying the newest one on schedule.
+    ScheduledVerify,
 }
 
 /// The last job of a kind.
@@ -79,10 +106,10 @@ pub struct Job {
     pub backup: Option<u64>,
     /// How far it is.
     pub progress: Arc<Progress>,
-    /// Wall clock at its start, in microseconds since 1970 UTC.
-    pub started_us: u64,
+    /// Wall clock at its start.
+    pub started: WallTime,
     /// Wall clock at its end, and its outcome.
-    pub ended: Option<(u64, Result<(), BackupError>)>,
+    pub ended: Option<(WallTime, Result<(), BackupError>)>,
 }
 
 /// The archive and the backups of one cluster.
@@ -93,6 +120,11 @@ pub struct Service {
     backups: Option<(Backups, tokio::sync::Mutex<BackupWriter>)>,
     inspector: Arc<dyn Inspector>,
     jobs: Mutex<Vec<Job>>,
+    /// It runs only beside continuous backups.
+    meter: Arc<LagMeter>,
+    findings: Mutex<Findings>,
+    standbys: Mutex<Vec<StandbyReport>>,
+    started_at: Instant,
     /// The continuous backup has found its store closed.
     is_promoted: AtomicBool,
 }
@@ -110,8 +142,12 @@ impl Service {
         backups: Option<Backups>,
         inspector: Arc<dyn Inspector>,
     ) -> Arc<Service> {
+        let meter = LagMeter::new(log.clone());
         let backups = stores.clone().zip(backups).map(|(source, backups)| {
-            let writer = BackupWriter::new(source, backups.store.clone(), backups.retention).with_log(metadata.clone());
+            let writer = BackupWriter::new(source, backups.store.clone())
+                .with_initial_retention(backups.initial_retention)
+                .with_log(metadata.clone())
+                .with_meter(meter.clone());
             (backups, tokio::sync::Mutex::new(writer))
         });
         // A series that first appears with the value 1 has not increased, and would raise no alert.
@@ -123,17 +159,21 @@ impl Service {
             backups,
             inspector,
             jobs: Mutex::default(),
+            meter,
+            findings: Mutex::default(),
+            standbys: Mutex::default(),
+            started_at: Instant::now(),
             is_promoted: AtomicBool::new(false),
         })
     }
 
-    fn now_us(&self) -> u64 {
-        self.inspector.renewal().now_us
+    fn now(&self) -> WallTime {
+        self.inspector.renewal().now
     }
 
     /// The state of the archive.
     pub async fn archive(&self) -> Result<ArchiveStatus, BackupError> {
-        archive_status(&*self.log, &*self.metadata, self.now_us()).await
+        archive_status(&*self.log, &*self.metadata, self.now()).await
     }
 
     /// The settings; `None` if this process makes no backups.
@@ -167,7 +207,7 @@ impl Service {
     }
 
     fn begin(&self, kind: JobKind, backup: Option<u64>) -> Result<Job, BackupError> {
-        let job = Job { kind, backup, progress: Arc::default(), started_us: self.now_us(), ended: None };
+        let job = Job { kind, backup, progress: Arc::default(), started: self.now(), ended: None };
         let mut jobs = self.jobs.lock();
         if jobs.iter().any(|other| other.kind == kind && other.ended.is_none()) {
             return Err(BackupError::Refused("a job of this kind is already running".to_owned()));
@@ -180,15 +220,15 @@ impl Service {
     /// Notes the outcome of a job: the number of its backup, or why it failed.
     fn end(&self, kind: JobKind, outcome: Result<u64, BackupError>) {
         counter!("alluvium_backup_failures_total").increment(u64::from(outcome.is_err()));
-        let now_us = self.now_us();
+        let now = self.now();
         if let Some(job) = self.jobs.lock().iter_mut().find(|job| job.kind == kind) {
             job.backup = outcome.as_ref().ok().copied().or(job.backup);
-            job.ended = Some((now_us, outcome.map(drop)));
+            job.ended = Some((now, outcome.map(drop)));
         }
     }
 
     async fn record(&self, event: Event) {
-        events::record(&*self.metadata, self.now_us(), event).await;
+        events::record(&*self.metadata, self.now().to_unix_us(), event).await;
     }
 
     async fn record_failure(&self, work: &str, error: &BackupError) {
@@ -200,7 +240,17 @@ impl Service {
         if kind == BackupKind::OnDemand {
             wait_until_archived(&*self.log, &*self.metadata).await?;
         }
-        self.require()?.1.lock().await.run(kind, job.started_us, &job.progress).await
+        let record = self.require()?.1.lock().await.run(kind, job.started, &job.progress).await?;
+        // The writer has the data keys in memory, so it succeeds even if the master key of the store is gone.
+        if kind == BackupKind::OnDemand
+            && let Err(BackupError::Refused(reason)) = self.check_key(true).await
+        {
+            let id = record.id;
+            return Err(BackupError::Refused(format!(
+                "backup {id} was made, but the present key does not open it: {reason}"
+            )));
+        }
+        Ok(record)
     }
 
     /// Starts a backup that has all commits from before the call.
@@ -224,18 +274,31 @@ impl Service {
 
     /// Starts to verify a backup, by default the newest.
     pub async fn start_verification(self: &Arc<Service>, id: Option<u64>) -> Result<Job, BackupError> {
+        self.start_verifying(JobKind::Verify, id).await
+    }
+
+    async fn start_verifying(self: &Arc<Service>, kind: JobKind, id: Option<u64>) -> Result<Job, BackupError> {
         let store = self.require()?.0.store.clone();
-        let id = match id {
-            Some(id) if store.list().await?.iter().any(|record| record.id == id) => id,
-            _ => store.open(id, false).await?.0.id,
+        let lease = store.lease(id).await?;
+        let id = lease.backup();
+        let started = match self.begin(kind, Some(id)) {
+            Ok(started) => started,
+            Err(error) => return lease.during(async { Err(error) }).await,
         };
-        let started = self.begin(JobKind::Verify, Some(id))?;
-        let (service, job) = (self.clone(), started.clone());
+        let service = self.clone();
+        let job = started.clone();
         tokio::spawn(async move {
-            let outcome = match verify_objects(&store, Some(id), &job.progress).await {
-                Ok(_) => service.inspector.inspect(id).await.map(|()| id),
-                Err(error) => Err(error),
+            let verifying = async {
+                verify_objects(&store, Some(id), &job.progress).await?;
+                service.inspector.inspect(id).await.map(|()| id)
             };
+            let outcome = lease.during(verifying).await;
+            let failure = outcome.as_ref().err().map(ToString::to_string);
+            if let Err(error) =
+                store.record_verification(Verification { backup: id, time: service.now(), failure }).await
+            {
+                tracing::warn!(%error, "cannot store the outcome of the verification of backup {id}");
+            }
             service.end(job.kind, outcome.clone());
             match outcome {
                 Ok(_) => {
@@ -248,8 +311,8 @@ impl Service {
         Ok(started)
     }
 
-    /// The backups, oldest first. Those of another database are refused, unless the cluster's own store is lost or away.
-    pub async fn list(&self) -> Result<Vec<BackupRecord>, BackupError> {
+    /// The contents of the store of backups. Those of another database are refused, unless the cluster's own store is lost or away.
+    pub async fn list(&self) -> Result<Listing, BackupError> {
         let store = &self.require()?.0.store;
         if let Some(stores) = &self.stores
             && let Ok(Ok(Some((own, _)))) = timeout(STORE_ANSWERS_WITHIN, RecoveryObject::read(&stores.archive)).await
@@ -258,12 +321,19 @@ impl Service {
         }
         // Otherwise every listing would rebuild a lost catalog.
         match store.repair_catalog().await {
-            Ok(Some(finding)) => publish(&*self.metadata, self.now_us(), &finding).await,
+            Ok(Some(finding)) => publish(&*self.metadata, self.now(), &finding).await,
             Ok(None) => {}
             Err(error @ BackupError::Unavailable(_)) => return Err(error),
             Err(error) => tracing::warn!(%error, "cannot repair the backup catalog"),
         }
-        store.list().await
+        let mut listing = store.listing().await?;
+        // Before the first backup only the metadata map has the retention. The backups are listed also while the log is down.
+        if listing.retention.is_none()
+            && let Ok(Ok(stored)) = timeout(STORE_ANSWERS_WITHIN, Retention::read(&*self.metadata)).await
+        {
+            listing.retention = stored.map(|retention| retention.period);
+        }
+        Ok(listing)
     }
 
     fn scrubber(&self) -> Option<Scrubber> {
@@ -273,7 +343,7 @@ impl Service {
             metadata: self.metadata.clone(),
             stores: self.stores.clone()?,
             backups: self.settings().map(|backups| backups.store.clone()),
-            clock: Box::new(move || inspector.renewal().now_us),
+            clock: Box::new(move || inspector.renewal().now),
         })
     }
 
@@ -299,15 +369,58 @@ impl Service {
         Ok(known.into_iter().map(|report| report.finding).collect())
     }
 
-    /// Deletes a backup of this database, once this process is not making one.
+    /// The store of backups, unless it holds those of another database.
+    async fn own_store(&self) -> Result<&BackupStore, BackupError> {
+        let store = &self.require()?.0.store;
+        store.refuse_foreign(Lineage::read(&*self.metadata).await?).await?;
+        Ok(store)
+    }
+
+    async fn record_change(&self, change: &str, id: u64) {
+        self.record(Event::info(&format!("backup.{change}"), &id.to_string(), format!("backup {id} was {change}")))
+            .await;
+    }
+
+    /// [`BackupStore::delete`] for a backup of this database, with an event.
     pub async fn delete(&self, id: u64) -> Result<(), BackupError> {
-        let (backups, writer) = self.require()?;
-        let held = writer.lock().await;
-        backups.store.refuse_foreign(held.source_point().await?.lineage).await?;
-        backups.store.delete(id).await?;
-        drop(held);
-        self.record(Event::info("backup.deleted", &id.to_string(), format!("backup {id} was deleted"))).await;
+        self.own_store().await?.delete(id).await?;
+        self.record_change("deleted", id).await;
         Ok(())
+    }
+
+    /// The same for [`BackupStore::purge`]. It waits until this process is not making a backup, which would have to begin again.
+    pub async fn purge(&self, id: u64) -> Result<(), BackupError> {
+        let writer = self.require()?.1.lock().await;
+        self.own_store().await?.purge(id).await?;
+        drop(writer);
+        self.record_change("purged", id).await;
+        Ok(())
+    }
+
+    /// The same for [`BackupStore::undelete`].
+    pub async fn undelete(&self, id: u64) -> Result<(), BackupError> {
+        self.own_store().await?.undelete(id).await?;
+        self.record_change("undeleted", id).await;
+        Ok(())
+    }
+
+    /// The same for [`BackupStore::hold`].
+    pub async fn hold(&self, id: u64) -> Result<(), BackupError> {
+        self.own_store().await?.hold(id).await?;
+        self.record_change("held", id).await;
+        Ok(())
+    }
+
+    /// The same for [`BackupStore::release`].
+    pub async fn release(&self, id: u64) -> Result<(), BackupError> {
+        self.own_store().await?.release(id).await?;
+        self.record_change("released", id).await;
+        Ok(())
+    }
+
+    /// [`BackupStore::change_retention`] for this database.
+    pub async fn change_retention(&self, period: Duration, is_confirmed: bool) -> Result<RetentionChange, BackupError> {
+        self.require()?.0.store.change_retention(Some(&*self.metadata), period, self.now(), is_confirmed).await
     }
 
     /// Plans a restore from the cluster's own store, and runs it if `is_confirmed`. Refused unless the log is known to be down.
@@ -329,41 +442,48 @@ impl Service {
     }
 
     /// Backs up each recovery point, without end, if the settings ask for that. An idle cluster causes no request to a store.
-    pub async fn follow(self: Arc<Service>) {
-        if !self.settings().is_some_and(|settings| settings.is_continuous) {
-            return;
+    async fn follow(&self) {
+        if self.settings().is_some_and(|settings| settings.is_continuous) {
+            tokio::join!(self.meter.run(), self.back_up_each_point());
         }
-        let (kind, lag_seconds) = (BackupKind::Continuous, gauge!("alluvium_backup_lag_seconds"));
-        let (mut copied, mut current_at, mut is_failing) = (None, Instant::now(), false);
+    }
+
+    async fn back_up_each_point(&self) {
+        let kind = BackupKind::Continuous;
+        let mut copied = None;
+        let mut is_failing = false;
         loop {
-            sleep(if is_failing { RETRY_AFTER } else { FOLLOW_EVERY }).await;
+            let is_idle = copied.is_some() && self.meter.lag().is_zero();
+            let pause = if is_idle { FOLLOW_IDLE_EVERY } else { FOLLOW_EVERY };
+            sleep(if is_failing { RETRY_AFTER } else { pause }).await;
             let Ok(Some(point)) = RecoveryPointRecord::read(&*self.metadata).await else { continue };
-            let seen_at = Instant::now();
             let writer = self.backups.as_ref().and_then(|(_, writer)| writer.try_lock().ok());
             let has_new_layers = writer.is_some_and(|writer| writer.has_new_layers());
-            if point.index == 0 || (copied == Some(point.index) && !has_new_layers) {
-                current_at = seen_at;
-            } else if let Ok(job) = self.begin(JobKind::Backup(kind), None) {
-                let mut backing_up = std::pin::pin!(self.back_up(kind, &job));
-                let outcome = loop {
-                    match timeout(Duration::from_secs(1), &mut backing_up).await {
-                        Ok(outcome) => break outcome.map(|record| record.id),
-                        Err(_) => lag_seconds.set(current_at.elapsed().as_secs_f64()),
-                    }
-                };
-                self.end(job.kind, outcome.clone());
-                match &outcome {
-                    Ok(_) => (copied, current_at) = (Some(point.index), seen_at),
-                    // One event for a series of failures.
-                    Err(error) if !is_failing => self.record_failure("the continuous backup", error).await,
-                    Err(_) => {}
-                }
-                if matches!(outcome, Err(BackupError::Refused(_))) {
-                    self.check_promoted().await;
-                }
-                is_failing = outcome.is_err();
+            let is_new = point.index > 0 && copied != Some(point.index);
+            {
+                let mut findings = self.findings.lock();
+                findings.archive_max_lag = Duration::from_micros(point.max_lag_us);
+                findings.point_waits_since = is_new.then(|| findings.point_waits_since.unwrap_or_else(Instant::now));
             }
-            lag_seconds.set(current_at.elapsed().as_secs_f64());
+            if !is_new && !has_new_layers {
+                continue;
+            }
+            let Ok(job) = self.begin(JobKind::Backup(kind), None) else { continue };
+            let outcome = self.back_up(kind, &job).await.map(|record| record.id);
+            self.end(job.kind, outcome.clone());
+            match &outcome {
+                Ok(_) => {
+                    copied = Some(point.index);
+                    self.findings.lock().point_waits_since = None;
+                }
+                // One event for a series of failures.
+                Err(error) if !is_failing => self.record_failure("the continuous backup", error).await,
+                Err(_) => {}
+            }
+            if matches!(outcome, Err(BackupError::Refused(_))) {
+                self.check_promoted().await;
+            }
+            is_failing = outcome.is_err();
         }
     }
 }

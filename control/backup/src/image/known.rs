@@ -1,0 +1,144 @@
+//! [`KnownBranches`]: the manifests that earlier backups have read, so that a continuous backup reads only those of changed branches.
+//!
+//! An older manifest is as good as the present one while the backups have its layers and the log that follows it. Reusing it costs
+//! space, because it names layers that compaction has replaced. So the manifests of an unchanged branch are read again:
+//!
+//! - While they lack some of the branch's log: at growing intervals, because a page server will soon store that log.
+//! - Otherwise in turn, one branch a minute.
+//!
+//! A branch without a parent is always read. There is only one, and it has most of the data.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use alluvium_logstore::archive::{Lineage, RecoveryPoint};
+use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::shard::branch_history::BranchHistory;
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{BranchId, Lsn, ShardId};
+use tokio::time::Instant;
+
+use super::unplaced;
+use crate::log_source::range_with;
+
+/// Between two readings of a branch in turn.
+const TURN_EVERY: Duration = Duration::from_secs(60);
+/// A branch that was read more recently has no turn.
+const TURN_AFTER: Duration = Duration::from_secs(3600);
+/// The longest interval between two readings of manifests that lack log.
+const UNSTORED_LOG_RECHECKED_WITHIN: Duration = Duration::from_secs(600);
+
+/// Manifests as they were last read from the store.
+pub(super) type StoredManifests = BTreeMap<(BranchId, ShardId), Manifest>;
+
+/// The state of a branch in a recovery point. A branch is unchanged while this is equal.
+#[derive(PartialEq, Eq)]
+pub(super) struct BranchState {
+    lineage: Lineage,
+    /// The records of the branch and its ancestors, without their placements.
+    records: Vec<BranchRecord>,
+    /// The layout that it has at least.
+    least: ShardLayout,
+    /// The end of its log.
+    end: Lsn,
+}
+
+impl BranchState {
+    pub(super) fn of(
+        lineage: Lineage,
+        snapshot: &Snapshot,
+        history: &BranchHistory,
+        least: ShardLayout,
+        end: Lsn,
+    ) -> BranchState {
+        let records = history.begins().into_iter().map(|(branch, _)| &snapshot.branches[&branch]);
+        let records = records.map(|record| unplaced(record.clone(), record.layout)).collect();
+        BranchState { lineage, records, least, end }
+    }
+}
+
+struct KnownBranch {
+    state: BranchState,
+    /// One for each shard, as an image has them.
+    manifests: Vec<Manifest>,
+    unchanged_since: Instant,
+    read_at: Instant,
+}
+
+impl KnownBranch {
+    /// The first LSN that the layers of a shard lack. `None` if they have the whole branch.
+    fn unstored_from(&self) -> Option<Lsn> {
+        self.manifests.iter().map(|manifest| manifest.durable_lsn).min().filter(|durable| *durable < self.state.end)
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct KnownBranches {
+    /// The parts of these manifests are not downloaded again.
+    pub(super) stored: StoredManifests,
+    branches: BTreeMap<BranchId, KnownBranch>,
+    last_turn_at: Option<Instant>,
+}
+
+impl KnownBranches {
+    /// Prepares for the image of a directory: forgets the branches that it lacks, and the one whose turn it is.
+    pub(super) fn begin_image(&mut self, snapshot: &Snapshot) {
+        self.stored.retain(|(branch, _), _| snapshot.branches.contains_key(branch));
+        self.branches.retain(|branch, _| snapshot.branches.contains_key(branch));
+        let oldest = self.branches.iter().map(|(branch, known)| (known.read_at, *branch)).min();
+        if let Some((read_at, branch)) = oldest
+            && read_at.elapsed() >= TURN_AFTER
+            && self.last_turn_at.is_none_or(|at| at.elapsed() >= TURN_EVERY)
+        {
+            self.branches.remove(&branch);
+            self.last_turn_at = Some(Instant::now());
+        }
+    }
+
+    /// The manifests of a branch for an image of `point`, unless they must be read.
+    pub(super) fn reusable(
+        &self,
+        point: &RecoveryPoint,
+        history: &BranchHistory,
+        state: &BranchState,
+    ) -> Option<&[Manifest]> {
+        let known = self.branches.get(&history.branch()).filter(|known| known.state == *state)?;
+        let Some(unstored) = known.unstored_from() else { return Some(&known.manifests) };
+        let interval = (known.read_at - known.unchanged_since).min(UNSTORED_LOG_RECHECKED_WITHIN);
+        let untils = history.ancestors().iter().map(|(_, until)| *until).chain([state.end]);
+        let is_archived = history.begins().into_iter().zip(untils).all(|((stream, begin), until)| {
+            let from = begin.max(unstored);
+            from >= until || range_with(point, stream, Lsn(from.since(begin))).is_ok()
+        });
+        (is_archived && known.read_at.elapsed() < interval).then_some(&known.manifests)
+    }
+
+    /// Notes the manifests that were just read. Those that were cut back to the point are not passed: they fit no later one.
+    pub(super) fn note(&mut self, history: &BranchHistory, state: BranchState, manifests: &[Manifest]) {
+        if history.ancestors().is_empty() {
+            return;
+        }
+        let read_at = Instant::now();
+        let before = self.branches.get(&history.branch()).filter(|known| known.state == state);
+        let unchanged_since = before.map_or(read_at, |known| known.unchanged_since);
+        let known = KnownBranch { state, manifests: manifests.to_vec(), unchanged_since, read_at };
+        self.branches.insert(history.branch(), known);
+    }
+
+    /// Forgets the branches that need anything from the source, which may have deleted it since: log, or a layer that is not copied.
+    pub(crate) fn forget_incomplete(&mut self, is_copied: impl Fn(&LayerDescriptor) -> bool) {
+        self.branches.retain(|_, known| {
+            let mut layers = known.manifests.iter().flat_map(|manifest| &manifest.layers);
+            known.unstored_from().is_none() && layers.all(&is_copied)
+        });
+    }
+
+    /// Has the next image read all manifests.
+    pub(crate) fn forget_all(&mut self) {
+        self.branches.clear();
+    }
+}
