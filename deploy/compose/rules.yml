@@ -33,6 +33,35 @@ groups:
       - alert: BackupFailing
         expr: increase(alluvium_backup_failures_total[15m]) > 0
         annotations: {summary: "A backup or its verification has failed"}
+      - alert: BackupLate
+        expr: alluvium_backup_problems{kind="backup.late"} > 0
+        for: 1m
+        annotations: {summary: "The continuous backup is behind: losing the region would lose recent commits"}
+      - alert: BackupOld
+        expr: alluvium_backup_problems{kind="backup.old"} > 0
+        for: 1m
+        annotations: {summary: "The newest backup is older than --backup-max-age"}
+      - alert: BackupUnverified
+        expr: alluvium_backup_problems{kind="backup.unverified"} > 0
+        for: 1m
+        annotations: {summary: "No backup has been verified for twice --backup-verify-every"}
+      - alert: BackupVerificationFailed
+        expr: alluvium_backup_problems{kind="backup.verification_failed"} > 0
+        for: 1m
+        annotations: {summary: "The last verification of a backup has failed"}
+      - alert: BackupKeyMissing
+        expr: alluvium_backup_problems{kind="backup.key_missing"} > 0
+        for: 1m
+        annotations: {summary: "The present encryption key does not open the backup store: no backup can be restored"}
+      # The lag also grows while the first region is idle. The standby then has its newest backup.
+      - alert: StandbyBehind
+        expr: (alluvium_standby_lag_seconds > 60 unless alluvium_standby_backup_id == scalar(max(alluvium_backup_newest_id))) or alluvium_backup_problems{kind="standby.behind"} > 0
+        for: 1m
+        annotations: {summary: "A regional standby is behind, or its first region does not answer"}
+      - alert: StandbyStalled
+        expr: alluvium_standby_state{state=~"starting|stalled"} == 1
+        for: 5m
+        annotations: {summary: "The regional standby {{ $labels.instance }} does not follow the backups"}
       - alert: ObjectStoreErrors
         expr: sum by (instance) (rate(alluvium_store_requests_total{outcome="error"}[1m])) > 0
         for: 5m

@@ -20,6 +20,11 @@ tests:
       - {series: 'alluvium_log_archive_lag_seconds{instance="log1"}', values: 3x10}
       - {series: 'alluvium_log_archive_max_lag_seconds{instance="log1"}', values: 10x10}
       - {series: alluvium_backup_failures_total, values: 0x10}
+      - {series: 'alluvium_backup_problems{kind="backup.late"}', values: 0x10}
+      - {series: alluvium_backup_newest_id, values: 7x10}
+      - {series: 'alluvium_standby_backup_id{instance="standby"}', values: 7x10}
+      - {series: 'alluvium_standby_lag_seconds{instance="standby"}', values: 900x10}
+      - {series: 'alluvium_standby_state{instance="standby", state="stalled"}', values: 0x10}
       - {series: 'alluvium_store_requests_total{instance="log1", operation="put", outcome="error"}', values: 4x10}
       - {series: 'alluvium_clock_offset_seconds{instance="compute1"}', values: 2x10}
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 0 5 5 0x7}
@@ -46,6 +51,15 @@ tests:
       - {series: 'alluvium_log_archive_lag_seconds{instance="log2"}', values: 0+30x20}
       - {series: 'alluvium_log_archive_max_lag_seconds{instance="log2"}', values: 10x20}
       - {series: alluvium_backup_failures_total, values: 0 1x19}
+      - {series: 'alluvium_backup_problems{kind="backup.late"}', values: 1x20}
+      - {series: 'alluvium_backup_problems{kind="backup.old"}', values: 1x20}
+      - {series: 'alluvium_backup_problems{kind="backup.unverified"}', values: 1x20}
+      - {series: 'alluvium_backup_problems{kind="backup.verification_failed"}', values: 1x20}
+      - {series: 'alluvium_backup_problems{kind="backup.key_missing"}', values: 1x20}
+      - {series: alluvium_backup_newest_id, values: 7x20}
+      - {series: 'alluvium_standby_backup_id{instance="standby"}', values: 6x20}
+      - {series: 'alluvium_standby_lag_seconds{instance="standby"}', values: 900x20}
+      - {series: 'alluvium_standby_state{instance="standby", state="stalled"}', values: 1x20}
       - {series: 'alluvium_store_requests_total{instance="log2", operation="put", outcome="error"}', values: 0+5x20}
       - {series: 'alluvium_clock_offset_seconds{instance="compute1"}', values: -600x20}
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 5x20}
@@ -70,6 +84,13 @@ tests:
           - {labels: '{alertname="DiskNearlyFull"}', value: 1}
           - {labels: '{alertname="ArchiveLate"}', value: 1}
           - {labels: '{alertname="BackupFailing"}', value: 1}
+          - {labels: '{alertname="BackupLate"}', value: 1}
+          - {labels: '{alertname="BackupOld"}', value: 1}
+          - {labels: '{alertname="BackupUnverified"}', value: 1}
+          - {labels: '{alertname="BackupVerificationFailed"}', value: 1}
+          - {labels: '{alertname="BackupKeyMissing"}', value: 1}
+          - {labels: '{alertname="StandbyBehind"}', value: 1}
+          - {labels: '{alertname="StandbyStalled"}', value: 1}
           - {labels: '{alertname="ObjectStoreErrors"}', value: 1}
           - {labels: '{alertname="ClockDiffers"}', value: 1}
           - {labels: '{alertname="WritersSlowed"}', value: 1}
