@@ -24,7 +24,7 @@ use crate::health::Problem;
 use crate::health::events::Severity;
 use crate::health::processes::{self, Process};
 use crate::metadata::{change, decode};
-use crate::{Refusal, log_keys};
+use crate::{Refusal, Storage, log_keys};
 
 const PREFIX: &str = "volatile/keys/";
 const QUESTION: &str = "volatile/keys/question";
@@ -114,6 +114,19 @@ pub(crate) async fn problems(metadata: &dyn MetadataClient, running: &[Process])
         Some(Problem::new(Severity::Warning, "key.missing", host, message))
     };
     Ok(hosts.iter().filter_map(problem).collect())
+}
+
+impl Storage {
+    /// The running processes that have a key, each with its tier and name, its keys, and its [fault](HostKeys::fault).
+    pub async fn key_hosts(&self) -> Result<Vec<(String, HostKeys, Option<String>)>, Refusal> {
+        let hosts = load(&*self.metadata, &processes::reported(&*self.log).await?).await?;
+        let log_masters = log_masters(&*self.metadata).await?;
+        let with_fault = |(host, keys): (String, HostKeys)| {
+            let fault = keys.fault(&log_masters);
+            (host, keys, fault)
+        };
+        Ok(hosts.into_iter().map(with_fault).collect())
+    }
 }
 
 /// The part of one process.

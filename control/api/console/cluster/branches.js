@@ -95,13 +95,26 @@ function restoreWindow({ earliestRestoreTime: earliest, retention }) {
   return [h("div", seconds < 120 ? "since" : `${duration(seconds)}, since`, " ", h("time", dateTime(earliest))), own];
 }
 
+/** The deleted branches and restore points that can be brought back, each with the path of its resource. */
+async function deletedOnes() {
+  const of = async collection => (await call(`deleted/${collection}`)).deleted.map(one => ({ ...one, path: `deleted/${collection}/${encodeURIComponent(one.id)}` }));
+  return (await Promise.all(["branches", "restorePoints"].map(of))).flat();
+}
+
+const DELETED_COLUMNS = [
+  ["Name", one => [h("b.name", one.formerName), h("small", one.kind)]],
+  ["Deleted", one => h("time", dateTime(one.deleteTime))],
+  ["Purged", one => h("time", dateTime(one.purgeTime))],
+  [">", one => action("Bring back", () => ask({ title: `Bring back ${one.kind} ${one.formerName}?`, text: "It gets its former name, and no expiry time.", confirm: "Bring back", run: () => post(`${one.path}:undelete`).then(() => "Brought back") }))],
+];
+
 export function branches() {
   const known = { branches: [], restorePoints: [] };
-  const [list, points] = [h("div"), h("div")];
+  const [list, points, trash] = [h("div"), h("div"), h("div")];
   const columns = [
     ["Branch", branch => h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
       branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
-      shortName(branch) === "main" && badge("plain", "default"), branch.state !== "READY" && badge("warn", word(branch.state)))],
+      shortName(branch) === "main" && badge("plain", "default"), branch.protected && badge("plain", "protected"), branch.state !== "READY" && badge("warn", word(branch.state)))],
     ["Created", branch => [h("div", h("time", dateTime(branch.createTime))), branch.lsn && h("small", `from ${reached(branch)}`)]],
     ["Restore window", restoreWindow],
     ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
@@ -109,8 +122,8 @@ export function branches() {
       const name = shortName(branch);
       return branch.state === "READY" && h("div.actions",
         h("button", { onclick: () => showConnection(name) }, "Connect"),
-        action("Restore", () => restore(known, name)),
-        name !== "main" && deletion(`Delete branch ${name}?`, "Its sessions are ended, and its data cannot be recovered.", path(name), name));
+        !branch.protected && action("Restore", () => restore(known, name)),
+        name !== "main" && !branch.protected && deletion(`Delete branch ${name}?`, "Its sessions are ended. It can be brought back until it is purged.", path(name), name));
     }],
   ];
   const pointColumns = [
@@ -121,13 +134,15 @@ export function branches() {
     [">", point => h("div.actions",
       action("Branch", () => create(known, point.branch, shortName(point))),
       action(`Restore ${point.branch}`, () => restore(known, point.branch, shortName(point))),
-      deletion(`Delete restore point ${shortName(point)}?`, "History retained only for this restore point may be removed.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
+      deletion(`Delete restore point ${shortName(point)}?`, "It can be brought back until it is purged.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
   ];
   const refresh = async () => {
     Object.assign(known, ...(await Promise.all([call("branches"), call("restorePoints")])));
     refill(list, table(columns, inTreeOrder(known.branches)));
     refill(points, table(pointColumns, known.restorePoints, "No restore points. Make one before a risky change."));
+    const deleted = await deletedOnes();
+    refill(trash, deleted.length > 0 && card("Deleted", null, table(DELETED_COLUMNS, deleted)));
   };
-  const content = [card(null, null, list), card("Restore points", action("New restore point", () => createPoint(known)), points)];
+  const content = [card(null, null, list), card("Restore points", action("New restore point", () => createPoint(known)), points), trash];
   return { actions: action("New branch", () => create(known, context.branch), "button.primary"), content, seconds: 5, refresh };
 }

@@ -16,12 +16,13 @@ export function events() {
   let all = [];
   const list = h("div");
   const show = () => {
-    const isShown = event => (level.value === "all" || event.severity !== "INFO") && `${event.kind} ${event.message}`.toLowerCase().includes(search.value.toLowerCase());
+    const isShown = event => (level.value === "all" || event.severity !== "INFO") && `${event.kind} ${event.message} ${event.actor}`.toLowerCase().includes(search.value.toLowerCase());
     const columns = [
       ["Time", event => h("time", dateTime(event.time))],
       ["Severity", event => badge(TONES[event.severity], word(event.severity))],
       ["Kind", event => h("code", event.kind)],
       ["Event", event => event.message],
+      ["Caused by", event => event.actor],
     ];
     refill(list, table(columns, all.filter(isShown), "No events."));
   };

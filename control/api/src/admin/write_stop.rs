@@ -11,7 +11,8 @@ use axum::middleware::Next;
 use super::{Admin, Answer, ErrorBody, Scope};
 
 /// The collections of a cluster that a backup holds.
-const BACKED_UP: [&str; 7] = ["backupRetention", "branches", "deleted", "instances", "restorePoints", "retention", "stores"];
+const BACKED_UP: [&str; 7] =
+    ["backupRetention", "branches", "deleted", "instances", "restorePoints", "retention", "stores"];
 
 /// Runs a request, unless it changes one of these collections while writes are stopped.
 pub(super) async fn unless_stopped(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Answer {

@@ -13,6 +13,7 @@ mod events;
 mod health;
 mod history;
 mod insights;
+mod keys;
 mod log;
 mod node;
 mod parameters;
@@ -143,6 +144,7 @@ impl Console {
             .route("/v1/clusters/{cluster}/health", get(health::get_health))
             .route("/v1/clusters/{cluster}/health/{tier}/{process}", delete(health::forget_process))
             .route("/v1/clusters/{cluster}/events", get(events::list_events))
+            .route("/v1/clusters/{cluster}/keys", get(keys::list_keys))
             .route("/v1/clusters/{cluster}/storage", get(usage::get_storage))
             .route("/v1/clusters/{cluster}/endpoints", get(sql::get_endpoints))
             .route("/v1/clusters/{cluster}/log", get(log::get_log))
@@ -248,6 +250,7 @@ pub fn time_text(time_us: u64) -> String {
     health::get_health,
     health::forget_process,
     events::list_events,
+    keys::list_keys,
     usage::get_storage,
     log::get_log,
     log::add_log_node,
