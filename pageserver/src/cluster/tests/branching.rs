@@ -292,9 +292,11 @@ async fn a_missing_manifest_of_a_child_holds_only_the_layers_that_it_named() {
 
     let mut config = crate::tests::config();
     config.layout = cluster.directory.load().await.expect("readable").branches[&BRANCH].layout;
-    config.descendants = Some(Arc::new(RegisteredDescendants::new(cluster.directory.clone(), store.clone())));
-    let nothing = crate::compaction::Retention { bytes: 0, time_us: 1 };
-    cluster.branches().retain("main", Some(nothing)).await.expect("set");
+    // The cluster's directory would keep the last snapshot of the killed agent, with the former retention.
+    let directory = crate::cluster::directory::Directory::new(cluster.metadata.clone());
+    config.descendants = Some(Arc::new(RegisteredDescendants::new(directory, store.clone())));
+    let retention = crate::compaction::Retention { bytes: 0, ..config.compaction.retention };
+    cluster.branches().retain("main", Some(retention)).await.expect("set");
     let parent = cluster.fixture.start(config).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 600);
     tokio::time::sleep(Duration::from_secs(200)).await;
