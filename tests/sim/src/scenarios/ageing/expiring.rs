@@ -11,9 +11,11 @@ use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::policy::RetentionOptions;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
+use tokio::time::Instant;
 
 use super::database::{self, Database};
-use super::{DAY_US, HOUR_US, Run, now_us};
+use super::{DAY_US, HOUR_US, PATIENCE_MS, Run, now_us};
+use crate::scenarios::restore::sleep;
 
 /// The name of both the branch and the restore point.
 const NAME: &str = "expiring";
@@ -113,9 +115,17 @@ impl Run {
     }
 
     async fn check_rows(&self, branch: BranchId, state: &Database) {
-        self.wait_for_branch(branch).await;
-        let rows = database::read(&*self.cluster.pages, branch, state.lsn).await;
-        let rows = rows.unwrap_or_else(|error| panic!("branch {branch} at {}: {error}", state.lsn));
+        let begun = Instant::now();
+        let rows = loop {
+            match database::read(&*self.cluster.pages, branch, state.lsn).await {
+                Ok(rows) => break rows,
+                // Shards are attached and moved for some seconds after a restart.
+                Err(error) if error.is_transient() && begun.elapsed().as_millis() < PATIENCE_MS.into() => {
+                    sleep(200).await;
+                }
+                Err(error) => panic!("branch {branch} at {}: {error}", state.lsn),
+            }
+        };
         assert!(rows == state.rows(), "branch {branch} has other rows at {}", state.lsn);
     }
 }
