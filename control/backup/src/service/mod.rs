@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_cluster::health::actor;
 use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
 use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{Lineage, RecoveryObject, RecoveryPointRecord};
@@ -258,7 +259,7 @@ impl Service {
         self.require()?;
         let started = self.begin(JobKind::Backup(BackupKind::OnDemand), None)?;
         let (service, job) = (self.clone(), started.clone());
-        tokio::spawn(async move {
+        tokio::spawn(actor::carry(async move {
             let outcome = service.back_up(BackupKind::OnDemand, &job).await.map(|record| record.id);
             service.end(job.kind, outcome.clone());
             match outcome {
@@ -268,7 +269,7 @@ impl Service {
                 }
                 Err(error) => service.record_failure("a backup", &error).await,
             }
-        });
+        }));
         Ok(started)
     }
 
@@ -287,7 +288,7 @@ impl Service {
         };
         let service = self.clone();
         let job = started.clone();
-        tokio::spawn(async move {
+        tokio::spawn(actor::carry(async move {
             let verifying = async {
                 verify_objects(&store, Some(id), &job.progress).await?;
                 service.inspector.inspect(id).await.map(|()| id)
@@ -307,7 +308,7 @@ impl Service {
                 }
                 Err(error) => service.record_failure(&format!("verifying backup {id}"), &error).await,
             }
-        });
+        }));
         Ok(started)
     }
 
