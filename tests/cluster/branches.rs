@@ -253,6 +253,14 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     assert_eq!(query(program.address, "SELECT sum(id) FROM t"), "-1");
     ctl.run("branch restore main --from damaged --yes");
     assert_eq!(query(program.address, &all_there), "t");
+    // A branch that has returned is saved under a new default name each time.
+    let lsn = query(program.address, "SELECT pg_current_wal_lsn()");
+    for _ in 0..2 {
+        let restored = ctl.run(&format!("branch restore main --at {lsn} --yes --json"));
+        let restored: serde_json::Value = serde_json::from_str(&restored).expect("JSON");
+        let saved = restored["saved"]["name"].as_str().and_then(|name| name.rsplit('/').next()).expect("a name");
+        ctl.run(&format!("branch restore main --from {saved} --yes"));
+    }
     ctl.run("restore-point delete clean");
     ctl.refuses("branch create late --restore-point clean", "no restore point");
 

@@ -244,7 +244,7 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
 pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Result<(), String> {
     let SwitchoverArguments { stores, old_log, secret, max_pause, abort, force } = arguments;
     let (backups, log) = (stores.backups()?, ClusterArguments::new(old_log, secret).cluster()?.log()?);
-    let switchover = Switchover { log: log.clone(), metadata: log, backups: backups.clone() };
+    let switchover = Switchover { log: log.clone(), metadata: log, backups: backups.clone(), url: stores.from.clone() };
     if abort {
         let was_stopped = switchover.abort(force).await.map_err(message)?;
         output.note(if was_stopped { "The first region accepts writes again." } else { "Writes were not stopped." });

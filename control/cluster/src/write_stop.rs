@@ -13,7 +13,8 @@ use tokio::time::sleep;
 /// It is volatile, so the database that is restored from a backup does not have it.
 const KEY: &str = "volatile/write-stop";
 const REVOCABLE: &[u8] = b"revocable";
-const FINAL: &[u8] = b"final";
+/// The URL of the store that the database moves to follows this.
+const FINAL: &[u8] = b"final ";
 /// The pause before the log is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
@@ -39,9 +40,14 @@ impl WriteStop {
         WriteStop::read(metadata).await?.ok_or_else(revoked)
     }
 
-    /// Makes it final. False if it has changed since it was read: writes may have been accepted meanwhile.
-    pub async fn finalize(self, metadata: &dyn MetadataClient) -> Result<bool, LogError> {
-        Ok(self.is_final || self.swap(metadata, Some(Bytes::from_static(FINAL))).await?)
+    /// Makes it final for the move to the store at the URL `target`. False if it has changed since it was read, because writes may have
+    /// been accepted meanwhile. False too if it is final for another store, because a database has only one successor.
+    pub async fn finalize(self, metadata: &dyn MetadataClient, target: &str) -> Result<bool, LogError> {
+        let value = Bytes::from([FINAL, target.trim_end_matches('/').as_bytes()].concat());
+        if self.is_final {
+            return Ok(metadata.get(KEY).await?.is_some_and(|found| found.bytes == value));
+        }
+        self.swap(metadata, Some(value)).await
     }
 
     /// Lets primaries start again. False if it is final, or has changed since it was read.

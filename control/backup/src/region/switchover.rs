@@ -42,6 +42,8 @@ pub struct Switchover {
     pub metadata: Arc<dyn MetadataClient>,
     /// The store that is to be promoted.
     pub backups: BackupStore,
+    /// Its URL.
+    pub url: String,
 }
 
 impl Switchover {
@@ -85,9 +87,10 @@ impl Switchover {
             if !ends.iter().all(is_saved) {
                 continue;
             }
-            if !stop.finalize(&*self.metadata).await? {
+            if !stop.finalize(&*self.metadata, &self.url).await? {
                 return Err(BackupError::Refused(
-                    "another command has aborted or completed this switchover".to_owned(),
+                    "another command has aborted or completed this switchover, or has made it final for another --from"
+                        .to_owned(),
                 ));
             }
             handover::record(self.backups.objects(), &point).await?;

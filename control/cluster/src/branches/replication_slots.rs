@@ -38,7 +38,7 @@ impl Storage {
     /// Prepares the slots of a saved branch for its return in the place of `interim`.
     ///
     /// A slot goes on unless a consumer has made a new one of its name on `interim`. That consumer has read another history, so it must
-    /// find its slot lost.
+    /// find its slot lost. The call can be repeated.
     pub(crate) async fn resume_replication_slots(&self, interim: BranchId, saved: BranchId) -> Result<(), Refusal> {
         let Some(found) = self.metadata.get(&key(interim)).await? else { return Ok(()) };
         let interim_table: Value = decode(&key(interim), &found)?;
@@ -61,7 +61,7 @@ fn resumed(mut own: Value, interim: &Value) -> Value {
     }
     for (name, slot) in interim["slots"].as_object().into_iter().flatten() {
         let is_inherited =
-            slot["lost"] == "restored" && own["slots"][name].get("id").is_none_or(|id| *id == slot["id"]);
+            slot["lost"] == "restored" && own["slots"][name].get("id").is_some_and(|id| *id == slot["id"]);
         if is_inherited || slot["is_temporary"] == true {
             continue;
         }

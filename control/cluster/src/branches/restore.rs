@@ -9,7 +9,7 @@
 //! (`undo.rs`).
 
 use alluvium_pageserver::cluster::branches::refuse_protected;
-use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_pageserver::cluster::directory::{DirectoryError, Snapshot};
 use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_storage::{Epoch, Lsn};
 use tokio::time::{sleep, timeout};
@@ -18,6 +18,13 @@ use crate::health::events::Event;
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::instances::record::InstanceType;
 use crate::storage::{BranchStatus, FOLLOWED_WITHIN, POLL_INTERVAL, Source, Storage, live};
+
+/// `NAME-before-NUMBER`, with a further number if that is taken. A branch that has returned by an undoing can be saved again.
+fn default_saved_name(found: &Snapshot, old: &BranchRecord) -> String {
+    let first = format!("{}-before-{}", old.name, old.branch);
+    let mut names = std::iter::once(first.clone()).chain((2_u64..).map(|number| format!("{first}-{number}")));
+    names.find(|name| found.branch(name).is_none()).expect("there are fewer branches than names")
+}
 
 impl Storage {
     /// Restores the branch `name` to `source`, and keeps its former state as the branch `saved_as`, by default `NAME-before-NUMBER`.
@@ -31,7 +38,7 @@ impl Storage {
         let found = self.directory.load().await?;
         let old = live(&found, name)?;
         refuse_protected(old, "restored in place")?;
-        let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);
+        let saved_as = saved_as.map_or_else(|| default_saved_name(&found, old), str::to_owned);
         let returning = self.returning(&found, old, source).await?;
         let new = match returning {
             Some(saved) => self.step_aside(saved, &saved_as).await?,
@@ -50,6 +57,12 @@ impl Storage {
             // Another restore has won. After any other error the swap may still take effect.
             Err(lost @ DirectoryError::Refused(_)) => return Err(give_up(lost.into()).await),
             replaced => replaced?,
+        }
+        if returning.is_some() {
+            // A consumer may have made a slot on the replaced branch until it was fenced.
+            self.resume_replication_slots(old.branch, new.branch).await?;
+            // The protection has passed to the copy, with the name.
+            self.branches.protect(new.branch, false).await?;
         }
         self.store_former_name(new.branch, None).await?;
         let restored = self.branch(&new.branch.to_string()).await?;

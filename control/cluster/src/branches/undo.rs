@@ -69,7 +69,6 @@ impl Storage {
         // The protection belongs to the name.
         if saved.is_protected {
             self.branches.protect(copy.branch, true).await?;
-            self.branches.protect(saved.branch, false).await?;
         }
         Ok(renamed)
     }
