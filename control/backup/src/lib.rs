@@ -66,7 +66,7 @@ pub use error::BackupError;
 pub use install::{Renewal, is_first_epoch};
 pub use record::{BackupKind, BackupRecord};
 pub use restore::{BranchSummary, Restore, Source, Summary};
-pub use service::{Backups, Inspector, Job, JobKind, Readiness, Service, StandbyReport};
+pub use service::{Backups, HistoryStore, Inspector, Job, JobKind, Readiness, Service, StandbyReport};
 pub use status::{ArchiveStatus, archive_status, confirm_no_leader, refuse_running_log, wait_until_archived};
 pub use verify::{repair_archive, verify_for_restore, verify_objects};
 pub use writer::BackupWriter;

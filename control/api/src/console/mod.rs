@@ -130,7 +130,7 @@ impl Console {
             flows: Mutex::default(),
             unreachable_since: Mutex::default(),
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
-            stored: history::StoredHistory::new(admin.backups.objects().cloned()),
+            stored: history::StoredHistory::new(admin.backups.history_store()),
             copied_until: tokio::sync::Mutex::default(),
             sql_requests: Semaphore::new(MAX_SQL_REQUESTS),
             advisor: advisor::Permits::default(),

@@ -1,6 +1,7 @@
 //! Backups as jobs of a long-running process, for the admin API. Their state lies in the stores; only their progress is in memory.
 
 mod health;
+mod history_store;
 mod standbys;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::health::Findings;
 pub use self::health::Readiness;
+pub use self::history_store::HistoryStore;
 pub use self::standbys::StandbyReport;
 use crate::Stores;
 use crate::catalog::{BackupStore, Listing, Retention, RetentionChange, Verification};
@@ -131,9 +133,9 @@ pub struct Service {
 }
 
 impl Service {
-    /// The cluster's object store, if this process has it.
-    pub fn objects(&self) -> Option<&alluvium_storage::object::ObjectStore> {
-        self.stores.as_ref().map(|stores| &stores.objects)
+    /// The place of the console's history, if this process has the cluster's object store.
+    pub fn history_store(&self) -> Option<HistoryStore> {
+        self.stores.as_ref().map(|stores| HistoryStore::new(stores.objects.clone()))
     }
 
     /// Without `stores` it only tells the state of the archive, and `backups` is not used.

@@ -1,12 +1,13 @@
 //! [`StoredHistory`]: the summaries and the plans of the last 30 days, which outlast a restart of any process.
 //!
-//! Each hour in which statements have run is one object of the cluster's store, `console/history/<hours since 1970>`, as JSON. Several
+//! Each hour in which statements have run is one object of the cluster's [`HistoryStore`], as JSON. Several
 //! processes may write it: each merges what it knows into the stored content by compare-and-swap. The objects are a record for people, and
 //! nothing depends on them. The oldest ones are deleted by their count and not by their age, so a wrong clock deletes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::object::{ObjectStore, SwapError};
+use alluvium_backup::HistoryStore;
+use alluvium_storage::object::SwapError;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,6 @@ use crate::console::Plan;
 /// How long charts reach back.
 pub(in crate::console) const STORED_SECONDS: u64 = 30 * 24 * HOUR_SECONDS;
 const HOUR_SECONDS: u64 = 3600;
-const PREFIX: &str = "console/history";
 /// Objects that are kept: those of 31 days without a pause.
 const MAX_OBJECTS: usize = 31 * 24;
 /// Memory for the summaries. Beyond it the oldest ones are dropped from memory.
@@ -60,13 +60,9 @@ struct State {
 /// See the module.
 pub(in crate::console) struct StoredHistory {
     /// Without it, the history lasts as long as this process.
-    store: Option<ObjectStore>,
+    store: Option<HistoryStore>,
     state: Mutex<State>,
     loaded: tokio::sync::OnceCell<()>,
-}
-
-fn key(hour: u64) -> String {
-    format!("{PREFIX}/{hour:08}")
 }
 
 /// The hour in which a summary or an interval with this end lies.
@@ -74,9 +70,9 @@ fn hour_of(end: u64) -> u64 {
     end.saturating_sub(1) / HOUR_SECONDS
 }
 
-fn decode(key: &str, bytes: &[u8]) -> Hour {
+fn decode(hour: u64, bytes: &[u8]) -> Hour {
     serde_json::from_slice(bytes).unwrap_or_else(|error| {
-        tracing::warn!(%error, key, "an hour of the console's history is damaged, and is left out");
+        tracing::warn!(%error, hour, "an hour of the console's history is damaged, and is left out");
         Hour::default()
     })
 }
@@ -97,7 +93,7 @@ fn merge_plans(known: &mut Vec<BranchPlan>, more: Vec<BranchPlan>, most: usize) 
 
 impl StoredHistory {
     /// Asks the store nothing yet.
-    pub fn new(store: Option<ObjectStore>) -> StoredHistory {
+    pub fn new(store: Option<HistoryStore>) -> StoredHistory {
         let state = State {
             summaries: History::new(u64::MAX, MAX_BYTES),
             plans: Vec::new(),
@@ -112,13 +108,12 @@ impl StoredHistory {
     pub async fn load(&self) -> Result<(), String> {
         let Some(store) = &self.store else { return Ok(()) };
         let load = async || {
-            let mut keys = store.list(PREFIX).await?;
-            keys.sort();
-            let read = async |key: String| store.read_versioned(&key).await.map(|found| (key, found));
-            let mut objects = futures::stream::iter(keys).map(read).buffered(READS_AT_ONCE);
-            while let Some((key, found)) = objects.try_next().await? {
+            let hours = store.hours().await?;
+            let read = async |hour: u64| store.read(hour).await.map(|found| (hour, found));
+            let mut objects = futures::stream::iter(hours).map(read).buffered(READS_AT_ONCE);
+            while let Some((hour, found)) = objects.try_next().await? {
                 // Another process may have deleted the oldest hour meanwhile.
-                let hour = found.map(|found| decode(&key, &found.bytes)).unwrap_or_default();
+                let hour = found.map(|found| decode(hour, &found.bytes)).unwrap_or_default();
                 let mut state = self.state.lock();
                 state.summaries.extend(hour.summaries);
                 merge_plans(&mut state.plans, hour.plans, MAX_PLANS);
@@ -177,20 +172,15 @@ impl StoredHistory {
             }
             let is_new = self.state.lock().written_hour.replace(hour) != Some(hour);
             if is_new {
-                let mut keys = store.list(PREFIX).await?;
-                keys.sort();
-                for oldest in &keys[..keys.len().saturating_sub(MAX_OBJECTS)] {
-                    store.delete(oldest).await?;
-                }
+                store.keep_newest(MAX_OBJECTS).await?;
             }
         }
         Ok(())
     }
 
-    async fn save_hour(&self, store: &ObjectStore, hour: u64) -> Result<(), SwapError> {
-        let key = key(hour);
-        let found = store.read_versioned(&key).await?;
-        let Hour { summaries, mut plans } = found.as_ref().map(|found| decode(&key, &found.bytes)).unwrap_or_default();
+    async fn save_hour(&self, store: &HistoryStore, hour: u64) -> Result<(), SwapError> {
+        let found = store.read(hour).await?;
+        let Hour { summaries, mut plans } = found.as_ref().map(|found| decode(hour, &found.bytes)).unwrap_or_default();
         let merged = {
             let mut state = self.state.lock();
             state.summaries.extend(summaries);
@@ -200,71 +190,9 @@ impl StoredHistory {
             Hour { summaries: summaries.take_while(|summary| hour_of(summary.time) == hour).cloned().collect(), plans }
         };
         let bytes = serde_json::to_vec(&merged).expect("texts and numbers are JSON");
-        if found.as_ref().is_none_or(|found| found.bytes != bytes) {
-            store.swap(&key, found.as_ref(), bytes.into()).await?;
-        }
-        Ok(())
+        store.replace(hour, found.as_ref(), bytes).await
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use alluvium_storage::object::RetryPolicy;
-
-    use super::*;
-
-    fn recent(node: &str, times: impl IntoIterator<Item = u64>, calls: u64) -> History {
-        let interval = |time| Interval { time, branch: "main".into(), node: node.into(), calls, ..Interval::default() };
-        let mut history = History::new(u64::MAX, usize::MAX);
-        history.extend(times.into_iter().map(interval).collect());
-        history
-    }
-
-    fn plan(calls: u64) -> BranchPlan {
-        let fields = serde_json::json!({
-            "node": "a", "database": "d", "role": "r", "statement": "SELECT", "queryId": "1", "planId": "2", "plan": "Result",
-            "firstUseTime": "1970-01-01T00:00:01Z", "lastUseTime": "1970-01-01T00:00:09Z", "calls": calls, "rows": 0, "totalMs": 0,
-        });
-        BranchPlan { branch: "main".to_owned(), plan: serde_json::from_value(fields).unwrap() }
-    }
-
-    #[tokio::test]
-    async fn two_writers_add_up_and_a_new_process_reads_both() {
-        let store = ObjectStore::memory(RetryPolicy::none());
-        let [one, other, later] = [(); 3].map(|()| StoredHistory::new(Some(store.clone())));
-        one.follow(&recent("a", [5], 0), 5);
-        one.save().await.unwrap();
-        assert_eq!(store.list(PREFIX).await.unwrap(), [""; 0], "an idle cluster writes nothing");
-
-        one.follow(&recent("a", [5, 10, 305], 2), 305);
-        one.add_plans(vec![plan(7)]);
-        one.save().await.unwrap();
-        other.follow(&recent("b", [10], 3), 305);
-        other.add_plans(vec![plan(4)]);
-        other.save().await.unwrap();
-
-        later.load().await.unwrap();
-        let calls = |summaries: &History| -> Vec<_> {
-            summaries.after(0).flatten().map(|summary| (summary.time, summary.calls)).collect()
-        };
-        let mut found = later.with_summaries(calls);
-        found.sort_unstable();
-        assert_eq!(found, [(300, 3), (300, 4), (600, 2)]);
-        assert_eq!(later.plans("main", |_| true), [plan(7).plan]);
-    }
-
-    #[tokio::test]
-    async fn hours_are_deleted_by_their_count() {
-        let store = ObjectStore::memory(RetryPolicy::none());
-        for hour in 0..MAX_OBJECTS as u64 {
-            store.put(&key(hour), "damaged".into()).await.unwrap();
-        }
-        let history = StoredHistory::new(Some(store.clone()));
-        history.load().await.unwrap();
-        let far_ahead = 1_000_000 * HOUR_SECONDS;
-        history.follow(&recent("a", [far_ahead], 1), far_ahead);
-        history.save().await.unwrap();
-        let keys = store.list(PREFIX).await.unwrap();
-        assert!(keys.len() == MAX_OBJECTS && !keys.contains(&key(0)) && keys.contains(&key(1)));
-    }
-}
+mod tests;
