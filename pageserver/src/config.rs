@@ -154,7 +154,7 @@ impl WallClock {
     }
 
     /// The readings of this clock without a second machine. They differ only while [`WallClock::steady`] holds back a jump.
-    /// What has not expired by them has not expired with the log's clock either, so they can save a request.
+    /// Expiry needs this clock and the log's. If these readings show no expiry, the caller need not ask the log for its time.
     pub fn alone(&self) -> TwoClocks {
         TwoClocks::new(self.now(), self.raw())
     }

@@ -143,7 +143,7 @@ fn shown_token<'a>(tokens: &'a [Token], headers: &HeaderMap) -> Option<&'a Token
     tokens.iter().filter(|token| token.hash == hash).max_by_key(|token| token.scope)
 }
 
-/// Runs a request as its caller, whom the events of that request then name.
+/// Runs a request, and records its caller as the actor of the request's events.
 pub(crate) async fn as_caller(State(access): State<Access>, request: Request, next: Next) -> Response {
     let actor = match request.extensions().get::<ConnectInfo<SocketAddr>>() {
         Some(ConnectInfo(peer)) => access.actor(request.headers(), peer.ip()),

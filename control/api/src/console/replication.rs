@@ -51,7 +51,7 @@ pub struct Flow {
     /// A summary of the present error. Its message may quote rows, so only SQL shows that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Why it stands still, although it has no error and nobody has turned it off.
+    /// The reason why the flow has stopped, if it is enabled and has no error.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// For a slot, since when this process has seen it with changes that no consumer takes.

@@ -155,7 +155,7 @@ impl IndexAccess {
         self.is_repeatable
     }
 
-    /// Deletes the back reference of a row that nobody else can change, and returns the entries that it listed.
+    /// Deletes the back reference of a row, and returns the entries that it listed. No other transaction may be able to change the row.
     pub fn take_back_reference(&self, statement: &Statement, row_key: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>> {
         assert!(self.has_back_references(), "index \"{}\" has no back references", self.index.name);
         // Whether an index that cannot be bound has back references is not known.

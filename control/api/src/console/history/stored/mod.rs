@@ -2,7 +2,7 @@
 //!
 //! Each hour in which statements have run is one object of the cluster's [`HistoryStore`], as JSON. Several
 //! processes may write it: each merges what it knows into the stored content by compare-and-swap. The objects are a record for people, and
-//! nothing depends on them. The oldest ones are deleted by their count and not by their age, so a wrong clock deletes nothing.
+//! nothing depends on them. The oldest ones are deleted by their count and not by their age, so a clock that jumps ahead does not delete them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
