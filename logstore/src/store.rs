@@ -50,6 +50,8 @@ const SLOW_WRITE_MS: u64 = 200;
 /// Followers learn what is committed with the next append, or after this if none comes. Those that are not needed for a majority
 /// get appends that late.
 const TELL_FOLLOWERS_AFTER: Duration = Duration::from_millis(5);
+/// The tick of an idle cluster of one is so many times longer.
+const TICKS_AT_REST: u32 = 5;
 /// Between two looks at where the writers are.
 const WRITERS_PAUSE: Duration = Duration::from_secs(2);
 /// Limit of [`LogStore::resign`]: more than the election timeout, after which Raft gives a transfer up.
@@ -721,7 +723,7 @@ fn serve_batch(
     if now >= *next_tick {
         node.tick()?;
         // Ticks missed during a long write are not made up for: they would look like a dead leader.
-        *next_tick = now + tick;
+        *next_tick = now + if node.is_at_rest() { tick * TICKS_AT_REST } else { tick };
     }
     let syncs = node.syncs();
     node.run(transport)?;

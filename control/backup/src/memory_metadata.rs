@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 
-/// A state in memory. Values that are changed get the state's index as their version.
+/// A state in memory. It has one writer. A swap keeps the version of a value, so that the unchanged records of two backups are
+/// equal and share their chunks. Other values that are written get the state's index.
 pub(crate) struct MemoryMetadata(Mutex<LogState>);
 
 impl MemoryMetadata {
@@ -62,7 +63,7 @@ impl MetadataClient for MemoryMetadata {
         if current.as_ref().map(|current| current.version) != expected {
             return Ok(SwapOutcome::Conflict { current });
         }
-        let version = state.index;
+        let version = expected.unwrap_or(state.index);
         let Some(bytes) = value else {
             state.metadata.remove(key);
             return Ok(SwapOutcome::Swapped { version: None });

@@ -24,6 +24,7 @@ use super::reader::{ReadError, read_piece};
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
 use super::relief::relieve_leader;
 use super::repair::serve_request;
+use super::rest::Rest;
 use super::retention::delete_old_pieces;
 use super::round::{ArchiveRoundError, next_piece};
 use super::{
@@ -129,6 +130,7 @@ struct Work {
     /// The positions that this process has reported as a consumer.
     reported: Mutex<BTreeMap<BranchId, Lsn>>,
     recorder: Recorder,
+    rest: Rest,
     metrics: Metrics,
 }
 
@@ -150,6 +152,7 @@ impl Work {
             probes: 0,
             reported: Mutex::default(),
             recorder: Recorder::new(),
+            rest: Rest::default(),
             metrics: Metrics::new(),
         }
     }
@@ -194,7 +197,8 @@ impl Work {
     /// Everything that can be archived now.
     async fn round(&mut self) -> Result<(), ArchiveRoundError> {
         self.probe().await?;
-        if !self.log.read(Read::View).await?.is_leader {
+        let view = self.log.read(Read::View).await?;
+        if !view.is_leader {
             self.reported.lock().clear();
             self.recorder.step_down();
             self.metrics.lag_bytes.set(0.0);
@@ -202,6 +206,9 @@ impl Work {
                 check_fence(&self.log, &self.config).await?;
                 self.is_fence_checked = true;
             }
+            return Ok(());
+        }
+        if self.rest.continues(&self.log, &self.config, view.term) {
             return Ok(());
         }
         let archive = self.begin().await?;
@@ -213,6 +220,7 @@ impl Work {
         }
         let sample = Sample::take(&self.log, &self.config).await?;
         let is_due = self.recorder.is_due(&sample, &self.config);
+        let is_recorded = self.recorder.has_recorded(&sample);
         let sealed: BTreeMap<_, _> = self.log.sealed()?.into_iter().collect();
         let target = |branch: &BranchId| match is_due {
             true => sample.state.end(*branch),
@@ -252,7 +260,10 @@ impl Work {
             self.archive = None;
             self.recorder.step_down();
         }
-        recorded.and(last).and(repaired)?;
+        let is_checking = recorded.and(last).and(repaired)?;
+        if is_recorded && !is_checking && ranges.is_empty() {
+            self.rest.begin();
+        }
         let deletions = ranges.iter().take(BRANCHES_AT_ONCE).map(|(branch, known)| {
             delete_dropped((&self.log, &self.config), (known.range.archive, *branch), known.version)
         });

@@ -31,6 +31,7 @@ mod recorder;
 mod recovery_point;
 mod relief;
 mod repair;
+mod rest;
 mod retention;
 mod round;
 mod scrub;

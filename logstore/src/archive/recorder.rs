@@ -19,6 +19,7 @@ use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
 use super::recovery_point::fence_key;
 use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
+use super::rest::Rest;
 use super::round::ArchiveRoundError;
 use super::{
     ArchiveConfig, ArchiveId, ArchiveLagRecord, ArchivedRange, LINEAGE_KEY, Lineage, LogState, RECOVERY_OBJECT,
@@ -105,6 +106,12 @@ impl Recorder {
         }
         self.written_at.is_none_or(|at| at.elapsed() >= config.max_lag / POINTS_IN_MAX_LAG)
             && !sample.is_covered_by(self.progress.lock().archived.as_ref())
+    }
+
+    /// Whether the store is known to have an intact point with the contents of `sample`.
+    pub(super) fn has_recorded(&self, sample: &Sample) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.fault.is_none())
+            && sample.is_covered_by(self.progress.lock().archived.as_ref())
     }
 
     /// Checks that the store is still this log's, and writes a point of `due`, whose streams must be archived to their ends.
@@ -267,9 +274,15 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
     let mut published_lag = Duration::ZERO;
     // The last trial of the store, and whether it was reached.
     let mut tried: Option<(Instant, bool)> = None;
+    let mut rest = Rest::default();
     loop {
         tokio::time::sleep(config.pause).await;
+        let begun = Instant::now();
         let sample = match log.read(Read::View).await {
+            Ok(view) if view.is_leader && rest.continues(&log, &config, view.term) => {
+                progress.lock().covered_at = Some(begun);
+                continue;
+            }
             Ok(view) if view.is_leader => Sample::take(&log, &config).await.ok().zip(Some(view.members.nodes().len())),
             _ => None,
         };
@@ -282,6 +295,10 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
             let mut progress = progress.lock();
             if sample.is_covered_by(progress.archived.as_ref()) {
                 progress.covered_at = Some(sample.at);
+                // The note of a late archive must have been withdrawn first.
+                if published == Some(None) {
+                    rest.begin();
+                }
             }
             (
                 sample.at.saturating_duration_since(*progress.covered_at.get_or_insert(sample.at)),

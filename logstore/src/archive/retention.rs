@@ -9,6 +9,7 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::Counter;
 use tokio::time::Instant;
 
+use super::rest::Rest;
 use super::round::ArchiveRoundError;
 use super::{
     ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
@@ -24,7 +25,8 @@ const SLACK: u64 = 8;
 /// Deletes old pieces while the node leads, without end.
 pub(super) async fn delete_old_pieces(log: LocalClient, config: ArchiveConfig, failures: Counter) {
     let Some(retention_bytes) = config.retention_bytes else { return std::future::pending().await };
-    let mut retention = Retention { log, config, retention_bytes, branches: BTreeMap::new() };
+    let mut retention =
+        Retention { log, config, retention_bytes, branches: BTreeMap::new(), rest: Rest::default(), is_waiting: false };
     loop {
         let pause = match retention.round().await {
             // Changes of the leader are no failure.
@@ -44,6 +46,9 @@ struct Retention {
     config: ArchiveConfig,
     retention_bytes: u64,
     branches: BTreeMap<BranchId, Passed>,
+    rest: Rest,
+    /// This round has found pieces that are kept only for [`ArchiveConfig::retention_delay`].
+    is_waiting: bool,
 }
 
 /// The progress of a branch's consumers, seen with [`ArchiveConfig::retention_delay`].
@@ -58,9 +63,11 @@ struct Passed {
 
 impl Retention {
     async fn round(&mut self) -> Result<(), ArchiveRoundError> {
-        if !self.log.read(Read::View).await?.is_leader {
+        let view = self.log.read(Read::View).await?;
+        if !view.is_leader || self.rest.continues(&self.log, &self.config, view.term) {
             return Ok(());
         }
+        self.is_waiting = false;
         let ranges: Vec<_> = archived_ranges(&self.log.list(RANGE_PREFIX).await?).collect::<Result<_, _>>()?;
         self.branches.retain(|known, _| ranges.binary_search_by_key(known, |(branch, ..)| *branch).is_ok());
         let mut last = Ok(());
@@ -70,6 +77,9 @@ impl Retention {
                 Err(trouble @ ArchiveRoundError::Store(_)) => last = Err(trouble),
                 outcome => outcome?,
             }
+        }
+        if last.is_ok() && !self.is_waiting {
+            self.rest.begin();
         }
         last
     }
@@ -115,6 +125,7 @@ impl Retention {
         if passed.seen.1.elapsed() >= self.config.retention_delay {
             (passed.settled, passed.seen) = (passed.seen.0, seen);
         }
+        self.is_waiting |= passed.settled < needed;
         let until = Lsn(horizon).min(needed).min(passed.settled);
         Ok((until > range.begin.max(passed.listed)).then_some(until))
     }

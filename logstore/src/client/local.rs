@@ -15,8 +15,8 @@ use tokio::sync::{oneshot, watch};
 use crate::archive::{ArchiveReader, ArchivedRange, archived_range, range_key};
 use crate::client::subscription::{subscribe, to_log_error};
 use crate::client::{
-    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    StatusCaller, StreamLengths, SwapOutcome,
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
+    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::MAX_RUNS;
 use crate::liveness::leases::Leases;
@@ -278,8 +278,12 @@ impl MetadataClient for LocalClient {
         self.read(|reply| Read::List(prefix.to_owned(), reply)).await
     }
 
+    async fn changes(&self, prefix: &str, since: Option<LogPosition>) -> Result<MetadataChanges, LogError> {
+        self.read(|reply| Read::Changes(prefix.to_owned(), since, reply)).await
+    }
+
     async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
-        let mut changes = self.committed_tail.watch_metadata();
+        let mut changes = self.committed_tail.watch_metadata(prefix);
         changes.mark_changed();
         let client = self.clone();
         let watching = Watching { client, changes, prefix: prefix.to_owned(), last: None, ended: false };
@@ -313,7 +317,7 @@ impl MetadataClient for LocalClient {
 /// A watch within the process: reads the keys anew whenever any has changed.
 struct Watching {
     client: LocalClient,
-    changes: watch::Receiver<u64>,
+    changes: watch::Receiver<()>,
     prefix: String,
     last: Option<Vec<(String, MetadataValue)>>,
     ended: bool,

@@ -1,6 +1,7 @@
 //! [`LogClient`]: the log service as compute and page servers see it, in process or over gRPC.
 
 pub mod branch_offset;
+pub mod change_signal;
 pub mod filter;
 pub(crate) mod local;
 pub(crate) mod subscription;
@@ -170,6 +171,19 @@ pub struct MetadataSnapshot {
     pub values: Vec<(String, MetadataValue)>,
 }
 
+/// The answer of [`MetadataClient::changes`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MetadataChanges {
+    /// The position of this state, for the next request. `None` if the map has no positions.
+    pub cursor: Option<LogPosition>,
+    /// The answer has only the keys that have changed. Otherwise `values` has all keys, and replaces the caller's state.
+    pub is_incremental: bool,
+    /// The keys that have a value, in order.
+    pub values: Vec<(String, MetadataValue)>,
+    /// The keys that have been removed. The caller may never have seen some of them.
+    pub removed: Vec<String>,
+}
+
 /// A small replicated map with compare-and-swap: the store of the control plane. Reads are linearizable.
 #[async_trait]
 pub trait MetadataClient: Send + Sync {
@@ -178,6 +192,12 @@ pub trait MetadataClient: Send + Sync {
 
     /// All keys that begin with `prefix`, in order.
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError>;
+
+    /// [`MetadataClient::list`] for a caller that has kept the answer with the cursor `since`. It is as linearizable, and its cost
+    /// follows the number of changes. A map that does not remember all changes since that cursor answers with all keys.
+    async fn changes(&self, prefix: &str, _since: Option<LogPosition>) -> Result<MetadataChanges, LogError> {
+        Ok(MetadataChanges { values: self.list(prefix).await?, ..MetadataChanges::default() })
+    }
 
     /// The keys with `prefix`, now and whenever they change, without end. States never go back, but quick changes may be
     /// seen as one, and a state may be older than what [`MetadataClient::get`] shows.

@@ -61,6 +61,7 @@ async fn successor(endpoints: &Endpoints, suspect: &str) -> Option<String> {
 
 /// The node's address, if it answers a linearizable read.
 async fn if_leader((address, mut client): (String, NodeClient)) -> Option<String> {
-    let answer = client.list(wire::ListRequest { prefix: String::new(), exact: true, seen: None }).await.ok()?;
+    let answer =
+        client.list(wire::ListRequest { since: None, prefix: String::new(), exact: true, seen: None }).await.ok()?;
     answer.into_inner().failure.is_none().then_some(address)
 }

@@ -29,8 +29,8 @@ use super::seen::Seen;
 use super::watch::watch;
 use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::client::{
-    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    StatusCaller, StreamLengths, SwapOutcome,
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
+    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::witness_value;
 use crate::liveness::attachments::{Losses, Primary};
@@ -434,18 +434,31 @@ impl MetadataClient for RemoteLog {
 
     async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
         self.call(Repeat::Always, |mut client, seen| async move {
-            let answer =
-                client.list(wire::ListRequest { prefix: key.to_owned(), exact: true, seen }).await?.into_inner();
+            let answer = client
+                .list(wire::ListRequest { prefix: key.to_owned(), exact: true, seen, since: None })
+                .await?
+                .into_inner();
             Ok((answer.values.into_iter().next().map(|value| from_value(value).1), answer.failure, answer.position))
         })
         .await
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
+        Ok(self.changes(prefix, None).await?.values)
+    }
+
+    async fn changes(&self, prefix: &str, since: Option<LogPosition>) -> Result<MetadataChanges, LogError> {
         self.call(Repeat::Always, |mut client, seen| async move {
-            let answer =
-                client.list(wire::ListRequest { prefix: prefix.to_owned(), exact: false, seen }).await?.into_inner();
-            Ok((answer.values.into_iter().map(from_value).collect(), answer.failure, answer.position))
+            let request =
+                wire::ListRequest { prefix: prefix.to_owned(), exact: false, seen, since: since.map(to_position) };
+            let answer = client.list(request).await?.into_inner();
+            let changes = MetadataChanges {
+                cursor: answer.cursor.map(from_position),
+                is_incremental: answer.is_incremental,
+                values: answer.values.into_iter().map(from_value).collect(),
+                removed: answer.removed,
+            };
+            Ok((changes, answer.failure, answer.position))
         })
         .await
     }

@@ -17,7 +17,7 @@ use super::versions::{Versioned, checking};
 use crate::LogStore;
 use crate::client::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
 use crate::client::local::LocalClient;
-use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
+use crate::client::{LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, SwapOutcome};
 use crate::liveness::attachments::{Attachments, MAX_ADDRESS_BYTES};
 
 /// Serves a log and its metadata map.
@@ -232,17 +232,19 @@ impl LogService for LogServer {
     }
 
     async fn list(&self, request: Request<wire::ListRequest>) -> Answered<wire::ListResponse> {
-        let wire::ListRequest { prefix, exact, seen } = request.into_inner();
+        let wire::ListRequest { prefix, exact, seen, since } = request.into_inner();
         let found = async {
-            match exact {
-                true => Ok(self.log.get(&prefix).await?.map(|value| (prefix, value)).into_iter().collect()),
-                false => self.log.list(&prefix).await,
+            if !exact {
+                return self.log.changes(&prefix, since.map(from_position)).await;
             }
+            let values = self.log.get(&prefix).await?.map(|value| (prefix, value)).into_iter().collect();
+            Ok(MetadataChanges { values, ..MetadataChanges::default() })
         };
         let answer = match self.checked(seen, found).await {
-            Ok((values, position)) => {
+            Ok((MetadataChanges { cursor, is_incremental, values, removed }, position)) => {
                 let values = values.into_iter().map(|(key, value)| to_value(key, value)).collect();
-                wire::ListResponse { values, failure: None, position }
+                let cursor = cursor.map(to_position);
+                wire::ListResponse { values, failure: None, position, cursor, is_incremental, removed }
             }
             Err(error) => wire::ListResponse { failure: Some(to_failure(error)), ..Default::default() },
         };

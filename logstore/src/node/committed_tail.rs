@@ -2,7 +2,7 @@
 //!
 //! Invariants: only committed chunks are here; `chunks` of a branch are contiguous and end at its durable LSN.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,6 +10,7 @@ use alluvium_storage::{BranchId, Lsn};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
+use super::journal::Journal;
 use crate::client::{LogChunk, LogError};
 use crate::history::History;
 
@@ -69,7 +70,9 @@ pub(crate) struct CommittedTail {
     recent_limit_bytes: usize,
     stopped: watch::Sender<Option<LogError>>,
     leader: Mutex<(bool, Option<String>)>,
-    metadata: watch::Sender<u64>,
+    /// The signal for the watches of each prefix of the metadata map.
+    watched: Mutex<BTreeMap<String, watch::Sender<()>>>,
+    journal: Mutex<Journal>,
     history: Mutex<History>,
 }
 
@@ -81,7 +84,8 @@ impl CommittedTail {
             recent_limit_bytes,
             stopped: watch::Sender::new(None),
             leader: Mutex::default(),
-            metadata: watch::Sender::new(0),
+            watched: Mutex::default(),
+            journal: Mutex::default(),
             history: Mutex::default(),
         })
     }
@@ -136,14 +140,32 @@ impl CommittedTail {
         self.branch(branch).chunks.lock().first_lsn = first_lsn;
     }
 
-    /// The metadata changed with the entry at `index`.
-    pub(crate) fn metadata_changed(&self, index: u64) {
-        self.metadata.send_replace(index);
+    /// Publishes that the entry at `index` has set or removed a key. Only the watches of that key wake.
+    pub(crate) fn key_changed(&self, index: u64, key: String) {
+        for (prefix, signal) in self.watched.lock().iter() {
+            if key.starts_with(prefix) {
+                signal.send_replace(());
+            }
+        }
+        self.journal().note_key(index, key);
     }
 
-    /// Follows [`CommittedTail::metadata_changed`].
-    pub(crate) fn watch_metadata(&self) -> watch::Receiver<u64> {
-        self.metadata.subscribe()
+    /// Publishes that the whole state is now that at `index`, after a start or a snapshot.
+    pub(crate) fn state_replaced(&self, index: u64) {
+        self.journal().restart_at(index);
+        self.watched.lock().values().for_each(|signal| signal.send_replace(()));
+    }
+
+    /// A signal for each change of a key with `prefix`.
+    pub(crate) fn watch_metadata(&self, prefix: &str) -> watch::Receiver<()> {
+        let mut watched = self.watched.lock();
+        watched.retain(|_, signal| !signal.is_closed());
+        watched.entry(prefix.to_owned()).or_default().subscribe()
+    }
+
+    /// The recent changes.
+    pub(crate) fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock()
     }
 
     /// The applied commands. A command is added before any of its effects is published or answered.

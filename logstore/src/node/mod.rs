@@ -7,6 +7,7 @@
 //! proposals do not wait for it; on a quick disk, by the caller's thread, which saves two changes of threads.
 
 pub(crate) mod committed_tail;
+pub(crate) mod journal;
 mod membership;
 pub(crate) mod metrics;
 mod reads;
@@ -474,6 +475,9 @@ impl Node {
                 }
             }
             let location = self.log.take_location(index);
+            if command.as_ref().is_some_and(|command| !matches!(command, Command::CompareAndSwap { .. })) {
+                self.committed_tail.journal().note_streams(index);
+            }
             match (&outcome, command) {
                 (Ok(Outcome::Appended { end_lsn }), Some(Command::Append { branch, epoch, start_lsn, bytes })) => {
                     if let Some(location) = location {
@@ -489,7 +493,9 @@ impl Node {
                     self.metrics.forget(|known| known == branch);
                     may_trim = true;
                 }
-                (Ok(Outcome::Swapped { .. }), _) => self.committed_tail.metadata_changed(index),
+                (Ok(Outcome::Swapped { .. }), Some(Command::CompareAndSwap { key, .. })) => {
+                    self.committed_tail.key_changed(index, key);
+                }
                 (Ok(Outcome::MembersChanged), _) => {
                     self.published_leader = None;
                     transport.set_members(self.machine.members());
@@ -588,7 +594,7 @@ impl Node {
             self.committed_tail.reset(branch, state.end_lsn);
             self.metrics.durable(branch, state.end_lsn);
         }
-        self.committed_tail.metadata_changed(self.machine.applied_index());
+        self.committed_tail.state_replaced(self.machine.applied_index());
         for (branch, state) in begin.branches() {
             self.committed_tail.set_first_lsn(branch, state.end_lsn);
         }

@@ -1,13 +1,13 @@
 //! Linearizable reads (ReadIndex): each waits until a quorum confirms the leader and the commit index is applied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::{BranchId, Lsn};
+use alluvium_storage::{BranchId, LogPosition, Lsn};
 use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};
 use crate::archive::LogState;
-use crate::client::{BranchStatus, LogError, MetadataSnapshot, MetadataValue, StreamLengths};
+use crate::client::{BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, StreamLengths};
 
 /// A read, linearizable unless it says otherwise, and where its answer goes.
 pub enum Read {
@@ -19,6 +19,8 @@ pub enum Read {
     Get(String, oneshot::Sender<Result<Option<MetadataValue>, LogError>>),
     /// Metadata keys with a prefix.
     List(String, oneshot::Sender<Result<Vec<(String, MetadataValue)>, LogError>>),
+    /// The changes of the metadata keys with a prefix since a position.
+    Changes(String, Option<LogPosition>, oneshot::Sender<Result<MetadataChanges, LogError>>),
     /// A branch's readers, and how far each has got. Not linearizable: answered at once, by any node.
     Consumers(BranchId, oneshot::Sender<Result<BTreeMap<String, Lsn>, LogError>>),
     /// Not linearizable: answered at once, by any node.
@@ -37,6 +39,7 @@ impl Read {
             Read::Lengths(reply) => reply.is_closed(),
             Read::Get(_, reply) => reply.is_closed(),
             Read::List(_, reply) => reply.is_closed(),
+            Read::Changes(_, _, reply) => reply.is_closed(),
             Read::Consumers(_, reply) => reply.is_closed(),
             Read::View(reply) => reply.is_closed(),
             Read::Snapshot(_, reply) => reply.is_closed(),
@@ -51,6 +54,7 @@ impl Read {
             Read::Lengths(reply) => drop(reply.send(Err(error))),
             Read::Get(_, reply) => drop(reply.send(Err(error))),
             Read::List(_, reply) => drop(reply.send(Err(error))),
+            Read::Changes(_, _, reply) => drop(reply.send(Err(error))),
             Read::Consumers(_, reply) => drop(reply.send(Err(error))),
             Read::View(reply) => drop(reply.send(Err(error))),
             Read::Snapshot(_, reply) => drop(reply.send(Err(error))),
@@ -180,6 +184,7 @@ impl Node {
                     let found = self.list(&prefix);
                     drop(reply.send(Ok(found)));
                 }
+                Some(Read::Changes(prefix, since, reply)) => drop(reply.send(Ok(self.changes(&prefix, since)))),
                 // Answered by an earlier question.
                 Some(Read::View(_) | Read::Snapshot(..) | Read::Consumers(..) | Read::State(..)) | None => {}
             }
@@ -189,6 +194,29 @@ impl Node {
     fn list(&self, prefix: &str) -> Vec<(String, MetadataValue)> {
         let found = self.machine.metadata_with_prefix(prefix);
         found.map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    fn changes(&self, prefix: &str, since: Option<LogPosition>) -> MetadataChanges {
+        let history = self.machine.history();
+        let cursor = history.newest();
+        let journal = self.committed_tail.journal();
+        // A restored log, or an older copy of this one, has given the same indexes to other commands.
+        let since = since.filter(|since| history.contains(*since));
+        // Entries without a command change nothing, but may lie between the last command and the beginning of the journal.
+        let since_index =
+            since.map(|since| if Some(since) == cursor { self.machine.applied_index() } else { since.index });
+        let Some(keys) = since_index.and_then(|index| journal.keys_after(index)) else {
+            return MetadataChanges { cursor, values: self.list(prefix), ..MetadataChanges::default() };
+        };
+        let keys: BTreeSet<&str> = keys.filter(|key| key.starts_with(prefix)).collect();
+        let mut changes = MetadataChanges { cursor, is_incremental: true, ..MetadataChanges::default() };
+        for key in keys {
+            match self.machine.metadata(key) {
+                Some(value) => changes.values.push((key.to_owned(), value.clone())),
+                None => changes.removed.push(key.to_owned()),
+            }
+        }
+        changes
     }
 
     fn status(&self, branch: BranchId) -> BranchStatus {

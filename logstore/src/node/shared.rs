@@ -47,6 +47,17 @@ impl SharedNode {
 }
 
 impl Node {
+    /// Whether ticks have next to nothing to do: the node leads a cluster of one, and its disk has room and all that was written.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let members = self.core.index().conf_state();
+        let is_alone = members.get_voters() == [self.raft_id()] && self.machine.members().nodes().len() <= 1;
+        is_alone
+            && self.core.is_leader()
+            && self.proposals.is_empty()
+            && !self.space.is_full()
+            && !self.log.has_unsynced_mark()
+    }
+
     /// Whether a proposal needs only one quick sync: no peer, no earlier proposal and no other thread.
     fn commits_at_once(&self) -> bool {
         let members = self.core.index().conf_state();

@@ -1,13 +1,16 @@
-//! Linearizable reads under message delays.
+//! Linearizable reads under message delays, and reads of the changes of the metadata map.
 
 use std::collections::VecDeque;
 
+use alluvium_storage::LogPosition;
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::oneshot;
 
 use super::node_tests::{BRANCH, Cluster};
 use crate::client::{BranchStatus, LogError};
 use crate::node::Read;
+use crate::node::journal::MAX_CHANGES;
+use crate::{LogStore, LogStoreConfig};
 
 /// A cluster whose messages arrive a number of ticks after they were sent.
 struct Slow {
@@ -95,4 +98,44 @@ fn reads_are_answered_however_long_messages_take() {
     for delay_ticks in [0, 1, 2, 4] {
         check(delay_ticks);
     }
+}
+
+#[tokio::test]
+async fn a_reader_gets_only_the_changes_unless_they_are_unknown() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = LogStore::open(LogStoreConfig {
+        segment_bytes: 4 << 20,
+        max_append_bytes: 1024,
+        ..LogStoreConfig::new(directory.path())
+    })
+    .unwrap();
+    let metadata = store.metadata();
+    let create = async |key: &str| drop(metadata.compare_and_swap(key, None, Some("value".into())).await.unwrap());
+    let changes = async |since| {
+        let found = metadata.changes("a/", since).await.unwrap();
+        let keys: Vec<String> = found.values.into_iter().map(|(key, _)| key).collect();
+        format!(
+            "{} +{} -{}",
+            if found.is_incremental { "some" } else { "all" },
+            keys.join(","),
+            found.removed.join(",")
+        )
+    };
+    create("a/1").await;
+    create("a/2").await;
+    let first = metadata.changes("a/", None).await.unwrap();
+    assert_eq!(changes(first.cursor).await, "some + -");
+    create("a/3").await;
+    create("b/1").await;
+    metadata.compare_and_swap("a/1", Some(first.values[0].1.version), None).await.unwrap();
+    assert_eq!(changes(first.cursor).await, "some +a/3 -a/1");
+
+    let of_another_log = first.cursor.map(|cursor| LogPosition { term_id: !cursor.term_id, ..cursor });
+    assert_eq!(changes(of_another_log).await, "all +a/2,a/3 -");
+
+    let keys: Vec<String> = (3..MAX_CHANGES).map(|number| format!("c/{number}")).collect();
+    futures::future::join_all(keys.iter().map(|key| create(key))).await;
+    assert_eq!(changes(first.cursor).await, "some +a/3 -a/1");
+    create("b/2").await;
+    assert_eq!(changes(first.cursor).await, "all +a/2,a/3 -");
 }
