@@ -21,8 +21,10 @@ const COMMAND_VARIABLE: &str = "ALLUVIUM_ENCRYPTION_KEY_COMMAND";
 /// Longest text of keys.
 const MAX_TEXT_BYTES: u64 = 64 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval at which a process reads its key rings, to encrypt with the newest data key.
+/// Interval at which a process reads the key ring of a place that it writes to, to encrypt with the newest data key.
 const REFRESH_EVERY: Duration = Duration::from_secs(10);
+/// The same for a store that it does not write to. The read repairs a damaged copy of the ring.
+const IDLE_REFRESH_EVERY: Duration = Duration::from_secs(3600);
 /// A store that takes longer to show its ring is away. The key is then checked at its first use.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// Pause between two questions to a log that has not published its keys.
@@ -134,7 +136,7 @@ impl EncryptionArguments {
     /// The store at `url` under these keys. It sends no request. To be called within a tokio runtime.
     pub fn protect(&self, url: &str, store: ObjectStore) -> Result<ObjectStore, String> {
         let store = store.with_master_keys(url, self.masters()?);
-        store.key_ring().into_iter().for_each(follow);
+        store.key_ring().into_iter().for_each(|ring| follow(ring, IDLE_REFRESH_EVERY));
         store.key_ring().into_iter().for_each(|ring| self.open_rings.add(url, ring));
         Ok(store)
     }
@@ -165,7 +167,8 @@ impl EncryptionArguments {
         let ring =
             Arc::new(KeyRing::new(&ObjectStore::open(&url, shell::retry_policy()).map_err(failed)?, &url, masters));
         ring.prepare().await.map_err(failed)?;
-        follow(&ring);
+        // The log takes its keys without asking the ring.
+        follow(&ring, REFRESH_EVERY);
         self.open_rings.add(&directory.display().to_string(), &ring);
         Ok(Some(ring))
     }
@@ -220,13 +223,19 @@ pub async fn check_if_reachable(store: &ObjectStore) -> Result<(), String> {
     }
 }
 
-/// Reads a ring again and again, for as long as it is in use.
-fn follow(ring: &Arc<KeyRing>) {
+/// Has a ring read before writes, and at least once in `interval`, for as long as it is in use.
+fn follow(ring: &Arc<KeyRing>, interval: Duration) {
     let ring = Arc::downgrade(ring);
     tokio::spawn(async move {
+        let mut read_at = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(REFRESH_EVERY).await;
             let Some(ring) = ring.upgrade() else { return };
+            if read_at.elapsed() < interval {
+                ring.refresh_before_next_write();
+                continue;
+            }
+            read_at = tokio::time::Instant::now();
             // An outage shows in the store's other requests.
             if let Err(error @ ObjectError::Url { .. }) = ring.refresh().await {
                 tracing::warn!(%error, "cannot read a key ring; data that was encrypted with its newer keys cannot be read");

@@ -39,6 +39,8 @@ pub struct KeyRing {
     /// The newest state that has been opened. It needs its master key no more.
     opened: Mutex<Option<SealedRing>>,
     is_writer: AtomicBool,
+    /// See [`KeyRing::refresh_before_next_write`].
+    is_refresh_due: AtomicBool,
 }
 
 /// The two objects as they were read.
@@ -52,7 +54,15 @@ impl KeyRing {
     /// The ring of `store`, whose `url` errors name. It sends no request.
     pub fn new(store: &ObjectStore, url: &str, masters: MasterKeys) -> KeyRing {
         let (store, keys) = (store.unprotected(), DataKeys::new(Vec::new(), masters.random()));
-        KeyRing { store, url: url.to_owned(), masters, keys, opened: Mutex::default(), is_writer: false.into() }
+        KeyRing {
+            store,
+            url: url.to_owned(),
+            masters,
+            keys,
+            opened: Mutex::default(),
+            is_writer: false.into(),
+            is_refresh_due: false.into(),
+        }
     }
 
     /// Its data keys: none until it has been read.
@@ -146,10 +156,19 @@ impl KeyRing {
         Ok(false)
     }
 
+    /// Makes the next write read the ring first, so that it uses the newest data key. A process that writes nothing then sends no request.
+    pub fn refresh_before_next_write(&self) {
+        self.is_refresh_due.store(true, Ordering::Relaxed);
+    }
+
     /// The keys for a write. The first call makes the ring of an empty store.
     pub fn prepare(&self) -> BoxFuture<'_, Result<&DataKeys, ObjectError>> {
         Box::pin(async {
             self.is_writer.store(true, Ordering::Relaxed);
+            if self.is_refresh_due.swap(false, Ordering::Relaxed) && self.keys.count() > 0 {
+                // The known keys stay valid, so the write does not depend on this. The caller's own refreshes report a refusal.
+                let _ = self.refresh().await;
+            }
             if self.keys.count() == 0 && !self.check().await? {
                 let ring = SealedRing::seal(&[Key::generate(self.masters.random())], &self.masters);
                 match self.store.swap(RING_OBJECTS[0], None, ring.bytes).await {
