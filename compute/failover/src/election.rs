@@ -25,6 +25,9 @@ use crate::Host;
 
 /// Pause between two requests to the log.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The same while the primary sends heartbeats and keeps its connections. The log forgets the silence of a primary if no request
+/// comes for twice this time.
+const CALM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A claim that has not led to a new epoch within this time may be replaced: its standby has probably failed.
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 /// A port that takes no connection within this time counts as closed: the address of a container that has ended does not answer.
@@ -61,6 +64,17 @@ impl Cause {
     }
 }
 
+/// The state of the primary's process, as far as its connections show it.
+#[derive(Clone)]
+enum Sighting {
+    /// A majority of the log has not reported a loss.
+    Connected,
+    /// A majority of the log has lost its connections. It may be shutting down.
+    Disconnected,
+    /// Its port is closed as well.
+    Ended(Primary),
+}
+
 /// The candidacy of one node.
 pub(crate) struct Election<'a> {
     metadata: &'a dyn MetadataClient,
@@ -79,7 +93,7 @@ impl<'a> Election<'a> {
     /// Resolves when the branch has no primary and this node holds the claim to the next epoch. A primary that may be alive gets
     /// `takeover_after`.
     pub(crate) async fn win(mut self, log: &dyn LogClient, host: &impl Host, takeover_after: Duration) -> Cause {
-        let (report, mut ended) = watch::channel(None);
+        let (report, mut ended) = watch::channel(Sighting::Connected);
         let losses = log.losses(self.branch);
         let poll = async {
             loop {
@@ -87,9 +101,13 @@ impl<'a> Election<'a> {
                 if let Ok(status) = log.status(self.branch).await
                     && let Some(silence) = status.writer_silence
                 {
-                    let (cause, limit) = match &*ended.borrow_and_update() {
+                    let sighting = ended.borrow_and_update().clone();
+                    if matches!(sighting, Sighting::Connected) && silence < CALM_POLL_INTERVAL.min(takeover_after) {
+                        pause = CALM_POLL_INTERVAL;
+                    }
+                    let (cause, limit) = match &sighting {
                         _ if silence >= HAS_LEFT => (Cause::Shutdown, Duration::ZERO),
-                        Some(Primary { epoch, lease, .. }) if *epoch == status.epoch => {
+                        Sighting::Ended(Primary { epoch, lease, .. }) if *epoch == status.epoch => {
                             (Cause::Disconnected, takeover_after.min(*lease))
                         }
                         _ => (Cause::Silent, takeover_after),
@@ -136,17 +154,17 @@ impl<'a> Election<'a> {
     }
 }
 
-/// Keeps `ended` at the primary that the log has lost and whose port was found closed.
-async fn find_ended(mut losses: Losses, host: &impl Host, ended: &watch::Sender<Option<Primary>>) -> Infallible {
+/// Keeps `ended` up to date with the log's losses and with probes of the primary's port.
+async fn find_ended(mut losses: Losses, host: &impl Host, ended: &watch::Sender<Sighting>) -> Infallible {
     let mut lost: Option<Primary> = None;
     loop {
-        ended.send_replace(None);
+        ended.send_replace(if lost.is_some() { Sighting::Disconnected } else { Sighting::Connected });
         let probe = async {
             if let Some(primary) = &lost {
                 while !host.is_closed(&primary.address, PROBE_TIMEOUT).await {
                     sleep(POLL_INTERVAL).await;
                 }
-                ended.send_replace(Some(primary.clone()));
+                ended.send_replace(Sighting::Ended(primary.clone()));
             }
             pending().await
         };

@@ -17,6 +17,9 @@ use crate::worker::{Worker, no_thread, sql_thread};
 
 /// The time between two looks at the catalog's version and at the schedules.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while there is neither a subscription nor a job, and the schema has not changed for [`IDLE_ROUNDS`] rounds.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_ROUNDS: u64 = 100;
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -76,8 +79,11 @@ impl Workers {
         let runtime = self.runtime.clone();
         let (_runtime, _waits) = (runtime.enter(), supervision::interruptible(interrupt));
         let mut settled_at = None;
+        let mut idle_rounds = 0;
         while !interrupt.ends_session() {
             let (version, mut pause) = (self.server.store.schema_version(), POLL_INTERVAL);
+            let is_idle = settled_at == Some(version) && self.running.is_empty() && self.server.jobs().is_empty();
+            idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
             if settled_at != Some(version) {
                 match self.reconcile() {
                     Ok(is_settled) => settled_at = is_settled.then_some(version),
@@ -90,7 +96,7 @@ impl Workers {
                 has_workers.store(settled_at != Some(version) || !self.running.is_empty(), Ordering::Relaxed);
             }
             self.start_jobs();
-            std::thread::park_timeout(pause);
+            std::thread::park_timeout(if idle_rounds < IDLE_ROUNDS { pause } else { IDLE_INTERVAL });
         }
         self.running.values().for_each(|(worker, _)| worker.stop());
     }

@@ -16,7 +16,7 @@ use super::client_gone::{Watchers, pause};
 
 /// The time between two rounds. Work is handed over after one to two of them.
 const PERIOD: Duration = Duration::from_millis(100);
-/// The same with thousands of sessions.
+/// The same with thousands of sessions, or with none.
 const LONGEST_PERIOD: Duration = Duration::from_millis(400);
 /// Rounds between two reports of a shortage of memory.
 const SHORTAGE_ROUNDS: u64 = 5;
@@ -32,7 +32,11 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
             }
             let sessions = round(&watchers, &runtime);
             drop(watchers);
-            std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));
+            std::thread::sleep(if sessions == 0 {
+                LONGEST_PERIOD
+            } else {
+                pause(PERIOD, sessions).min(LONGEST_PERIOD)
+            });
         }
     };
     let builder = std::thread::Builder::new().name("watchdog".to_owned());

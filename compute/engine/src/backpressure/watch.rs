@@ -22,6 +22,8 @@ use crate::engine::Engine;
 const PERIOD: Duration = Duration::from_millis(100);
 /// How often, while none lags: short against the time in which a lag grows to a quarter of its limit.
 const IDLE_PERIOD: Duration = Duration::from_millis(300);
+/// How often the page servers are asked while nothing is written and none lags. The question keeps the branch's shards attached.
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
 /// A component that has not answered by then is taken to be where it was.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Silence that is worth telling.
@@ -81,14 +83,23 @@ impl Watch {
         let weak: Weak<Engine> = Arc::downgrade(engine);
         // UNSUPERVISED: the task watches the consumers of the log for the whole compute.
         let task = tokio::spawn(async move {
+            // The end of the log at the last round that has found no lag, and the time of that round.
+            let mut quiet: Option<(Lsn, Instant)> = None;
             loop {
+                let Some(head) = weak.upgrade().map(|engine| engine.positions.applied()) else { return };
+                if quiet.is_some_and(|(seen, at)| seen == head && at.elapsed() < QUIET_PERIOD) {
+                    tokio::time::sleep(IDLE_PERIOD).await;
+                    continue;
+                }
                 observer.ask().await;
                 let pause = {
                     let Some(engine) = weak.upgrade() else { return };
                     if observer.is_fenced {
                         return engine.shipper.fenced();
                     }
-                    if observer.decide(&engine) { PERIOD } else { IDLE_PERIOD }
+                    let is_behind = observer.decide(&engine);
+                    quiet = (!is_behind).then(|| (head, Instant::now()));
+                    if is_behind { PERIOD } else { IDLE_PERIOD }
                 };
                 tokio::time::sleep(pause).await;
             }

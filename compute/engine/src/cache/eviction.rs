@@ -22,6 +22,9 @@ use crate::threads::{self, Thread};
 const PAUSE: Duration = Duration::from_millis(10);
 /// The same for the disk cache's writer.
 const WRITER_PAUSE: Duration = Duration::from_millis(100);
+/// The pause of either thread after [`IDLE_ROUNDS`] rounds without work. A shortage of frames and an eviction still wake them.
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
+const IDLE_ROUNDS: u64 = 100;
 /// Old versions may take this part of the memory (1/n).
 const OLD_VERSIONS_SHARE: u32 = 4;
 /// A fetched page is spared until this part (1/n) of the frames has been fetched or evicted.
@@ -49,9 +52,16 @@ impl Eviction {
         // UNSUPERVISED: the thread evicts pages for all sessions.
         let thread = Thread::spawn("cache-eviction", move || {
             let mut collector = Collector::default();
+            let mut seen = None;
+            let mut idle_rounds = 0;
             while !stopped.load(Ordering::Acquire) {
                 for_thread.upkeep_once(&mut collector);
-                threads::park(PAUSE);
+                let turnover = for_thread.turnover.load(Ordering::Relaxed);
+                let state =
+                    (for_thread.pool.available(), for_thread.pool.limit(), turnover, for_thread.positions.durable());
+                let is_idle = seen.replace(state) == Some(state) && collector.len() == 0;
+                idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
+                threads::park(if idle_rounds < IDLE_ROUNDS { PAUSE } else { IDLE_PAUSE });
             }
         })?;
         *cache.eviction.lock() = thread.handle();
@@ -61,9 +71,13 @@ impl Eviction {
             // UNSUPERVISED: the thread writes evicted pages for all sessions.
             let writer = Thread::spawn("disk-cache", move || {
                 let Some(disk) = &for_thread.lower.disk else { return };
+                let mut idle_rounds = 0;
                 while !stopped.load(Ordering::Acquire) {
-                    if !disk.write_next(Instant::now()) {
-                        threads::park(WRITER_PAUSE);
+                    if disk.write_next(Instant::now()) {
+                        idle_rounds = 0;
+                    } else {
+                        idle_rounds += 1;
+                        threads::park(if idle_rounds < IDLE_ROUNDS { WRITER_PAUSE } else { IDLE_PAUSE });
                     }
                 }
             })?;

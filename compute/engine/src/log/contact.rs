@@ -8,7 +8,7 @@
 //! Doubt is a pause: sessions stay open, and only a higher epoch ends them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -35,6 +35,9 @@ const QUESTIONS: u32 = 4;
 /// The least number of questions within the lease.
 const QUESTIONS_IN_LEASE: u32 = 3;
 
+/// After so long without a statement, the lease need not outlast a slow answer, and only [`QUESTIONS`] applies.
+const IDLE_AFTER: Duration = Duration::from_secs(5);
+
 /// Unanswered questions at a time.
 const MAX_OPEN_QUESTIONS: usize = 64;
 
@@ -57,6 +60,8 @@ pub(crate) struct Contact {
     /// When the question was asked whose answer was the last, in microseconds after `began`.
     confirmed_us: AtomicU64,
     heard: Notify,
+    /// A statement has begun since the last question.
+    is_used: AtomicBool,
     /// Keeps loads from delaying the confirmations.
     pub(crate) load_window: LoadWindow,
 }
@@ -70,6 +75,7 @@ impl Contact {
             began: Instant::now(),
             confirmed_us: AtomicU64::new(0),
             heard: Notify::new(),
+            is_used: AtomicBool::new(false),
             load_window: LoadWindow::new(limit.is_some()),
         }
     }
@@ -98,6 +104,10 @@ impl Contact {
     /// Waits until the log has confirmed the epoch within the lease. 57P03 when it takes too long.
     #[inline]
     pub(crate) fn check(&self, shipper: &Shipper, runtime: &tokio::runtime::Handle) -> Result<()> {
+        // All statements pass here, and a load leaves the cache line shared.
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
         match self.lease {
             Some(lease) if self.silence() > lease => {
                 let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
@@ -153,6 +163,7 @@ impl Asking {
             let mut rounds = tokio::time::interval((limit / QUESTIONS).min(lease / QUESTIONS_IN_LEASE));
             rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
+            let mut used_at = Instant::now();
             let mut written = positions.durable();
             loop {
                 let answered: Option<(Instant, Lsn, Option<Result<BranchStatus, LogError>>)> = tokio::select! {
@@ -162,6 +173,11 @@ impl Asking {
                 };
                 pauses.observe(&contact, limit);
                 let Some((asked, durable_lsn, answer)) = answered else {
+                    if contact.is_used.swap(false, Ordering::Relaxed) {
+                        used_at = Instant::now();
+                    } else if used_at.elapsed() >= IDLE_AFTER {
+                        rounds.reset_after(limit / QUESTIONS);
+                    }
                     if open.len() < MAX_OPEN_QUESTIONS {
                         let (asked, durable_lsn) = (Instant::now(), positions.durable());
                         open.push(async move { (asked, durable_lsn, ask(log, branch, asker).await) });
