@@ -85,6 +85,8 @@ pub struct PageServerConfig {
     pub offers: Option<Arc<JobQueue>>,
     /// Wait between searches for orphaned objects.
     pub sweep_pause: Duration,
+    /// The time without requests after which the shards of a branch other than `main` become dormant.
+    pub dormant_after: Duration,
 }
 
 impl PageServerConfig {
@@ -124,6 +126,7 @@ impl PageServerConfig {
             descendants: None,
             offers: None,
             sweep_pause: Duration::from_secs(600),
+            dormant_after: Duration::from_secs(30),
         }
     }
 }

@@ -20,8 +20,10 @@ use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageSer
 use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects};
+use crate::demand::Demand;
 use crate::read::caches::Caches;
 use crate::server::{PageServer, StartError};
+use crate::shard::Shard;
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::error::{OwnerError, of_timeline};
 use crate::shard::secondary::Secondaries;
@@ -49,6 +51,7 @@ pub struct PageHost {
     log: Arc<dyn LogClient>,
     shards: RwLock<BTreeMap<(BranchId, ShardId), Served>>,
     secondaries: Secondaries,
+    demand: Arc<Demand>,
     /// The errors of the shards that the agent's last round could not attach.
     attach_failures: RwLock<BTreeMap<(BranchId, ShardId), String>>,
 }
@@ -66,6 +69,7 @@ impl PageHost {
             log,
             shards: RwLock::default(),
             secondaries: Secondaries::default(),
+            demand: Arc::default(),
             attach_failures: RwLock::default(),
         }
     }
@@ -142,6 +146,23 @@ impl PageHost {
             frozen_bytes: share(self.config.frozen_bytes),
             ..self.config.clone()
         }
+    }
+
+    /// The settings that all shards have in common.
+    pub(crate) fn config(&self) -> &PageServerConfig {
+        &self.config
+    }
+
+    /// The requests for branches, for the agent.
+    pub(crate) fn demand(&self) -> &Arc<Demand> {
+        &self.demand
+    }
+
+    /// The state of an attached shard, unless a request is using it. A check of all its pages can take hours.
+    pub(crate) fn shard_without_requests(&self, branch: BranchId, shard: ShardId) -> Option<Arc<Shard>> {
+        let shards = self.shards.read();
+        let server = &shards.get(&(branch, shard))?.server;
+        (Arc::strong_count(server) == 1).then(|| server.shard().clone())
     }
 
     pub(crate) fn caches(&self) -> &Caches {
@@ -373,6 +394,9 @@ where
 #[async_trait]
 impl PageClient for PageHost {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
+        if let Err(error) = self.demand.use_branch(branch).await {
+            return vec![Err(error); requests.len()];
+        }
         // While a branch is being split, some of its shards have the old layout; where both hold a page, the new one counts.
         let copies = &self.readable(branch);
         let mut layouts: Vec<ShardLayout> = copies.values().map(|(layout, _)| *layout).collect();
@@ -398,6 +422,7 @@ impl PageClient for PageHost {
 
     /// Of the shards that are served here.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
+        self.demand.use_branch(branch).await?;
         let mut status: Option<PageServerStatus> = None;
         for served in self.of_branch(branch) {
             let one = served.client.status(branch).await?;
@@ -407,6 +432,7 @@ impl PageClient for PageHost {
     }
 
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {
+        self.demand.use_branch(branch).await?;
         match self.served(branch, shard) {
             Some(served) => served.server.scrub(pace).await,
             None => Err(PageError::NotServed { branch, shard }),
@@ -428,6 +454,7 @@ impl PageClient for PageHost {
     }
 
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        self.demand.use_branch(branch).await?;
         self.served(branch, shard).ok_or(PageError::NotServed { branch, shard })?.server.repair().await
     }
 
@@ -437,6 +464,8 @@ impl PageClient for PageHost {
 
     /// From the shard that has read furthest, of those that are served here and can answer.
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
+        // Listings ask this of every attached branch, so it does not count as use.
+        self.demand.awake(branch).await?;
         let mut shards = self.of_branch(branch);
         shards.sort_by_key(|served| std::cmp::Reverse(served.server.ingested()));
         let mut found = Ok(CommitAt::default());

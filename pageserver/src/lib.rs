@@ -31,6 +31,8 @@
 //! - Every shard has the time of every commit since its horizon. A time resolves exactly or not at all
 //!   (`pageserver/src/commit_times/`).
 //! - An idle shard does not poll. Its process fetches the stream lengths and the directory once for all shards.
+//! - The shards of an unused branch are *dormant*: no server has them attached, and a request wakes them
+//!   (`pageserver/src/cluster/dormancy.rs`).
 //! - A branch starts with the layers of its parent's manifest, up to the branch point. A layer is deleted only when no
 //!   descendant's manifest names it, and nothing is deleted while a descendant has no manifest yet.
 //! - A deleted branch with descendants is hidden, then reduced to the layers that they name, then removed from their
@@ -64,6 +66,7 @@ pub mod metrics;
 pub mod server;
 
 mod commit_times;
+mod demand;
 pub mod read;
 pub mod shard;
 mod tasks;

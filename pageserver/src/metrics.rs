@@ -32,6 +32,8 @@ pub const LAYERS: &str = "alluvium_pageserver_layers";
 pub const LAYERS_NOT_LOCAL: &str = "alluvium_pageserver_layers_not_local";
 /// Bytes of a shard's layers, by what they are kept for.
 pub const STORED_BYTES: &str = "alluvium_pageserver_stored_bytes";
+/// Dormant shards that are assigned to this server.
+pub const DORMANT_SHARDS: &str = "alluvium_pageserver_dormant_shards";
 /// Shards being served.
 pub const SHARDS: &str = "alluvium_pageserver_shards";
 /// Bytes written to layers, by the work that wrote them.

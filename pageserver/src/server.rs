@@ -95,6 +95,11 @@ impl PageServer {
         Arc::new(LocalPageClient { shard: self.shard.clone() })
     }
 
+    /// The shard's state.
+    pub(crate) fn shard(&self) -> &Arc<Shard> {
+        &self.shard
+    }
+
     /// Freezes what is in memory, so that it becomes a layer soon.
     pub fn freeze(&self) {
         self.shard.freeze();

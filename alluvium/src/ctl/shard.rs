@@ -73,7 +73,8 @@ fn print_shards(found: &Value) {
         let moving = if to.is_empty() { "" } else { ", moving to " };
         let secondaries: String =
             list(shard, "secondaries").iter().map(|id| format!(", secondary on {}", cell(id))).collect();
-        println!("branch {branch} shard {}: {owner}{moving}{to}{secondaries}", shard["shard"]);
+        let dormant = if shard["dormant"] == true { ", dormant" } else { "" };
+        println!("branch {branch} shard {}: {owner}{moving}{to}{secondaries}{dormant}", shard["shard"]);
     }
 }
 

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::events;
+use alluvium_cluster::memory::COMPUTE_SIZES;
 use alluvium_cluster::memory::MemoryDirectory;
 use alluvium_cluster::memory::loans::Loan;
 use alluvium_cluster::memory::sizer::{Demand, READ_EVERY, Sizer, WINDOW};
 use alluvium_cluster::{Node, NodeState};
 use alluvium_compute::ComputeConfig;
 use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use metrics::{counter, gauge};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::admin::status::Served;
 
-/// Interval at which a compute looks for a new size.
-const SIZE_POLL: Duration = Duration::from_millis(500);
 /// Limit of the publication of a loan, which is repeated after each reading.
 const LOAN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -58,6 +58,8 @@ impl Resizer {
 
     async fn follow_operator(&self, first_bytes: u64) {
         let most_bytes = self.record.borrow().max_memory_bytes;
+        let mut sizes = ChangeSignal::new(COMPUTE_SIZES);
+        let mut roles = self.served.clone();
         loop {
             if let Ok(Some(wanted)) = self.directory.wanted_compute_bytes(&self.compute.name).await {
                 let memory_bytes = wanted.min(most_bytes);
@@ -75,7 +77,10 @@ impl Resizer {
                     tracing::info!(memory_bytes, "changed the memory size of this compute node");
                 }
             }
-            sleep(SIZE_POLL).await;
+            tokio::select! {
+                () = sizes.changed(&*self.metadata) => {}
+                Ok(()) = roles.changed() => {}
+            }
         }
     }
 

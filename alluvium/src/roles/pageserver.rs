@@ -106,6 +106,11 @@ pub struct PageServerArguments {
     #[arg(long, env = "ALLUVIUM_SPLIT_AT", default_value = "256GiB", value_parser = size::parse)]
     split_at: u64,
 
+    /// Time without requests after which the shards of a branch are detached. The next request attaches them again. Those of `main`
+    /// always stay attached. At least 5s.
+    #[arg(long, env = "ALLUVIUM_DORMANT_AFTER", default_value = "30s", value_parser = size::parse_duration)]
+    dormant_after: Duration,
+
     /// Memory for buffers and caches, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 512MiB without one.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse_for_pages)]
@@ -124,9 +129,15 @@ enum Role {
 /// Less than this leaves no room for buffers of a useful size.
 const LEAST_MEMORY_BYTES: u64 = 64 << 20;
 
+/// An idle primary asks for its branch every few seconds, and its shards must stay attached in between.
+const LEAST_DORMANT_AFTER: Duration = Duration::from_secs(5);
+
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: PageServerArguments) -> Result<(), String> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
+    if arguments.dormant_after < LEAST_DORMANT_AFTER {
+        return Err(format!("--dormant-after must be at least {}s", LEAST_DORMANT_AFTER.as_secs()));
+    }
     match arguments.role {
         Role::Pages => shell::run(64, serve(arguments)),
         Role::Compactor => {
@@ -168,6 +179,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         retention_options: RetentionOptions { bytes: arguments.retention, time_us },
         cache_dir: Some(directory.sub("layers")?),
         cache_disk_bytes: arguments.cache,
+        dormant_after: arguments.dormant_after,
         split_bytes: arguments.split_at,
         spill_disk_bytes: arguments.cache / 2,
         // The rest is for what is on its way: requests, answers, uploads and rewrites.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use alluvium_cluster::{Computes, InstanceStatus, InstanceType, NodeState};
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_pageserver::cluster::directory::{Directory, Snapshot};
+use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::{BranchId, Epoch};
 use futures::future::join_all;
@@ -188,7 +188,7 @@ impl<H: BranchHost> Shared<H> {
 
     /// The branches, and the primary instances.
     async fn load(&self) -> Result<(Snapshot, Vec<InstanceStatus>), OpenError> {
-        let directory = Directory::new(self.clients.metadata.clone()).load().await.map_err(unavailable)?;
+        let directory = self.computes.directory().await.map_err(unavailable)?;
         let (mut instances, _) = self.computes.instances().await.map_err(unavailable)?;
         instances.retain(|found| found.instance.instance_type == InstanceType::Primary);
         Ok((directory, instances))

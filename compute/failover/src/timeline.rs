@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{Lineage, RecoveryObject};
+use alluvium_logstore::archive::{LINEAGE_KEY, Lineage, RecoveryObject};
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use alluvium_logstore::client::{LogError, MetadataClient};
 use alluvium_storage::object::ObjectStore;
 
@@ -21,8 +22,9 @@ pub async fn current(metadata: &dyn MetadataClient) -> Lineage {
 
 /// Resolves when the log at the same addresses is that of another timeline or was rolled back, with the reason to stop.
 pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
+    // A restored log has another value, and a log that was rolled back ends the watch.
+    let mut changes = ChangeSignal::new(LINEAGE_KEY);
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
         match Lineage::read(metadata).await {
             Ok(now) if (now.timeline, now.restored) != (own.timeline, own.restored) => {
                 let timeline = now.timeline;
@@ -31,7 +33,8 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
                 );
             }
             Err(error @ LogError::RolledBack { .. }) => return error.to_string(),
-            _ => {}
+            Ok(_) => changes.changed(metadata).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

@@ -155,6 +155,9 @@ impl CachePool {
                 self.set_members(&nodes);
             }
             sleep(REFRESH_EVERY).await;
+            if seen.is_empty() {
+                directory.first_cache_node().await;
+            }
         }
     }
 }

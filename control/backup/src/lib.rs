@@ -79,6 +79,7 @@ pub const VOLATILE_PREFIXES: &[&str] = &[
     "pages/zones/",
     "pages/horizons/",
     "pages/damage/",
+    "pages/dormant/",
     "pages/refusal",
     "compute/nodes/",
     "compute/places/",

@@ -312,8 +312,8 @@ impl BackupWriter {
             }
         }
         objects.extend(copier.copy_layers(&image, progress).await?);
-        let branches: Vec<_> =
-            image.snapshot().await?.branches.into_values().filter(|record| record.is_live()).collect();
+        let snapshot = image.snapshot().await?;
+        let branches: Vec<_> = snapshot.branches.values().filter(|record| record.is_live()).collect();
         let log_time_us = match &self.log {
             Some(log) => log.remote_time_us().await.ok().flatten(),
             None => None,
@@ -331,7 +331,7 @@ impl BackupWriter {
             copied_bytes: *copier.copied_bytes,
             objects: objects.len() as u64,
             branch_count: branches.len() as u64,
-            branches: branches.into_iter().take(MAX_NAMED_BRANCHES).map(|record| record.name).collect(),
+            branches: branches.into_iter().take(MAX_NAMED_BRANCHES).map(|record| record.name.clone()).collect(),
         };
         let (key, descriptor) = (descriptor_key(record.id), Descriptor { record: record.clone(), image, objects });
         copier.inventory.chunks =

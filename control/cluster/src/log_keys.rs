@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use alluvium_logstore::LogStore;
 use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use alluvium_storage::encryption::MasterKeys;
 use alluvium_storage::object::KeyRing;
 use serde::{Deserialize, Serialize};
@@ -20,9 +21,10 @@ use serde::{Deserialize, Serialize};
 use crate::instances::operation::Refusal;
 use crate::metadata::{change, decode};
 
+const PREFIX: &str = "volatile/log-keys/";
 const ROTATION: &str = "volatile/log-keys/rotation";
 const NODES: &str = "volatile/log-keys/nodes/";
-/// Interval at which a log node looks for a rotation.
+/// Interval at which a log node repeats a round that the log has not answered.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The same until it has a record: the computes of a new cluster wait for one.
 const FIRST_LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -83,13 +85,17 @@ impl Follower {
     /// Keeps the node's record published and follows rotations, until the node stops.
     pub async fn run(self, store: Arc<LogStore>) {
         let mut record = None;
+        let mut changes = ChangeSignal::new(PREFIX);
         while let Ok(view) = store.view().await {
             let members: Vec<u64> = view.members.nodes().keys().copied().collect();
-            if view.leader.is_some() && members.contains(&self.node) {
-                // Only the log can fail here, and its own monitoring reports that.
-                let _ = self.round(&mut record, &members).await;
-            }
+            let is_member = view.leader.is_some() && members.contains(&self.node);
+            // Only the log can fail here, and its own monitoring reports that.
+            let is_published = is_member && self.round(&mut record, &members).await.is_ok();
             let has_problem = record.as_ref().is_some_and(|record: &LogKeys| record.problem.is_some());
+            if is_published && !has_problem {
+                changes.changed(&*store.metadata()).await;
+                continue;
+            }
             let pause = if record.is_none() { FIRST_LOOK_EVERY } else { LOOK_EVERY };
             tokio::time::sleep(if has_problem { RETRY_AFTER } else { pause }).await;
         }

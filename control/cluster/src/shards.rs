@@ -21,6 +21,8 @@ pub struct ShardPlacement {
     pub moving_to: String,
     /// The page servers with a read-only copy.
     pub secondaries: Vec<String>,
+    /// Its branch is unused, and no page server has it attached.
+    pub is_dormant: bool,
 }
 
 fn no_shard(branch: &str, shard: u64) -> String {
@@ -40,6 +42,7 @@ impl Storage {
                     owner: placement.owner.clone(),
                     moving_to: placement.moving_to.clone(),
                     secondaries: secondaries.filter(|id| *id != placement.owner).collect(),
+                    is_dormant: found.dormancy((record.branch, shard)).is_some(),
                 });
             }
         }

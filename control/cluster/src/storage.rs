@@ -155,19 +155,28 @@ impl Storage {
 
     /// All branches by number, and all page servers by id.
     pub async fn load(&self) -> Result<(Vec<BranchStatus>, Vec<PageServerStatus>), Refusal> {
-        let (found, expiries) = (self.directory.load().await?, self.expiries().await?);
-        let served = || found.branches.values().filter(|record| !record.retired);
-        let owners = || served().flat_map(BranchRecord::shards).map(|(_, placement)| &placement.owner);
+        let found = self.directory.load().await?;
+        let expiries = self.expiries().await?;
+        let listed = found.branches.values().filter(|record| is_listed(record));
+        Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), self.page_servers(&found)))
+    }
+
+    /// The page servers of a directory, by id.
+    pub(crate) fn page_servers(&self, found: &Snapshot) -> Vec<PageServerStatus> {
+        let mut owners = Vec::new();
+        for record in found.active.values().filter(|record| !record.retired) {
+            let attached = record.shards().filter(|(shard, _)| found.dormancy((record.branch, *shard)).is_none());
+            owners.extend(attached.map(|(_, placement)| &placement.owner));
+        }
         let servers = found.servers.iter().map(|(id, server)| PageServerStatus {
             id: id.clone(),
             address: server.address.clone(),
-            shards: owners().filter(|owner| *owner == id).count(),
+            shards: owners.iter().filter(|owner| **owner == id).count(),
             zone: found.zone_of(id).map(|record| record.zone.clone()).unwrap_or_default(),
             secondary_shards: found.zone_of(id).map_or(0, |record| record.secondaries.len()),
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
-        let listed = found.branches.values().filter(|record| is_listed(record));
-        Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
+        servers.collect()
     }
 
     fn is_present(&self, id: &str, beat: u64) -> bool {
@@ -195,16 +204,30 @@ impl Storage {
         self.earliest_commit_us(BranchId(branch.number)).await
     }
 
+    /// Listings ask this of all branches, so it neither wakes a dormant branch nor counts as its use.
     pub(crate) async fn earliest_commit_us(&self, branch: BranchId) -> Option<u64> {
-        let pages = &self.pages;
-        let oldest = async { pages.commit_at(branch, Moment::Lsn(pages.status(branch).await?.horizon_lsn)).await };
-        let found = timeout(WINDOW_WITHIN, oldest).await.ok()?.ok()?;
-        found.at.or(found.next).map(|commit| commit.time_us)
+        let earliest = async {
+            let found = self.directory.load().await.ok()?;
+            let shards: Vec<_> = found.branches.get(&branch)?.layout.ids().map(|shard| (branch, shard)).collect();
+            if let Some(earliest_us) =
+                shards.iter().filter_map(|key| Some(found.dormancy(*key)?.earliest_commit_us)).max()
+            {
+                return earliest_us;
+            }
+            // A new shard has not published its horizon yet.
+            let horizon = match shards.iter().all(|key| found.horizons.contains_key(key)) {
+                true => found.horizon(branch),
+                false => self.pages.status(branch).await.ok()?.horizon_lsn,
+            };
+            let oldest = self.pages.commit_at(branch, Moment::Lsn(horizon)).await.ok()?;
+            oldest.at.or(oldest.next).map(|commit| commit.time_us)
+        };
+        timeout(WINDOW_WITHIN, earliest).await.ok()?
     }
 
     /// A problem if a branch has commits that are dated ahead of the clock. Page servers that do not answer are another one.
-    pub async fn clock_problem(&self, branch: &BranchStatus) -> Option<Problem> {
-        let last = self.pages.commit_at(BranchId(branch.number), Moment::Lsn(Lsn::MAX));
+    pub async fn clock_problem(&self, branch: &BranchRecord) -> Option<Problem> {
+        let last = self.pages.commit_at(branch.branch, Moment::Lsn(Lsn::MAX));
         let ahead_us = timeout(WINDOW_WITHIN, last).await.ok()?.ok()?.latest_us.saturating_sub(self.now().to_unix_us());
         let (name, minutes) = (&branch.name, ahead_us / 60_000_000);
         let message = format!(

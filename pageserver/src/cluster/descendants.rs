@@ -114,7 +114,7 @@ impl RegisteredDescendants {
 
 /// Of a branch and those that come from it, the shards that begin with a shard's layers: the same one, and those that are split
 /// from it.
-fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> DependentShards {
+pub(super) fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> DependentShards {
     let records = [branch].into_iter().chain(snapshot.heirs(branch)).filter_map(|heir| snapshot.branches.get(&heir));
     let of_branch = |record: &BranchRecord| {
         let branch = record.branch;
@@ -124,7 +124,7 @@ fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) 
     heirs.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
 }
 
-fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Option<Kept> {
+pub(super) fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Option<Kept> {
     let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
     Some(Kept {
         retention: snapshot.retention_of(branch)?,

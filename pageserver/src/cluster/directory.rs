@@ -9,23 +9,27 @@ use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
 
+use super::dormancy::DormantShard;
+use super::mirror::Mirror;
+use super::plan::ShardKey;
 use super::policy::HistoryPolicy;
 use super::record::{
-    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names,
-    decode_number, encode_number,
+    BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_number,
+    encode_number,
 };
 use crate::shard::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
 /// The key of the newest run of the log that a server has checked against the object store.
 pub const ACCEPTED_RUN: &str = "volatile/accepted-run";
-const SERVERS: &str = "pages/servers/";
+pub(super) const SERVERS: &str = "pages/servers/";
 pub(super) const BRANCHES: &str = "pages/branches/";
-const ZONES: &str = "pages/zones/";
-const LEASES: &str = "pages/leases/";
-const HORIZONS: &str = "pages/horizons/";
-const INHERITED: &str = "pages/inherited/";
-const DAMAGE: &str = "pages/damage/";
+pub(super) const ZONES: &str = "pages/zones/";
+pub(super) const LEASES: &str = "pages/leases/";
+pub(super) const HORIZONS: &str = "pages/horizons/";
+pub(super) const INHERITED: &str = "pages/inherited/";
+pub(super) const DAMAGE: &str = "pages/damage/";
+pub(super) const DORMANT: &str = "pages/dormant/";
 pub(super) const NAMES: &str = "pages/names";
 pub(super) const POLICY: &str = "pages/policy";
 /// Metadata key of the identity.
@@ -59,7 +63,7 @@ pub enum DirectoryError {
     Busy(String),
 }
 
-/// Everything at a moment.
+/// Everything at a moment. The maps that grow with the number of branches are shared between snapshots while they do not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// By id.
@@ -69,16 +73,20 @@ pub struct Snapshot {
     /// By server id; see [`Snapshot::zone_of`].
     pub zones: BTreeMap<String, ZoneRecord>,
     /// By number.
-    pub branches: BTreeMap<BranchId, BranchRecord>,
+    pub branches: Arc<BTreeMap<BranchId, BranchRecord>>,
+    /// The same without the branches whose shards are all dormant. Work that is repeated every few seconds looks only at these.
+    pub active: Arc<BTreeMap<BranchId, BranchRecord>>,
+    /// The records of dormant shards. [`Snapshot::dormancy`] tells whether one still applies.
+    pub dormant: Arc<BTreeMap<ShardKey, DormantShard>>,
     /// By branch and name.
-    pub leases: BTreeMap<(BranchId, String), LeaseRecord>,
+    pub leases: Arc<BTreeMap<(BranchId, String), LeaseRecord>>,
     /// By branch and shard.
-    pub horizons: BTreeMap<(BranchId, ShardId), HorizonRecord>,
+    pub horizons: Arc<BTreeMap<ShardKey, HorizonRecord>>,
     /// How many layers of other shards each shard's manifest names. The number only falls, and tells those shards when to look for
     /// layers that they can delete.
-    pub inherited: BTreeMap<(BranchId, ShardId), u64>,
+    pub inherited: Arc<BTreeMap<ShardKey, u64>>,
     /// The text of each shard's [`crate::damage::ShardCheck`], by branch and shard.
-    pub damage: BTreeMap<(BranchId, ShardId), String>,
+    pub damage: Arc<BTreeMap<ShardKey, String>>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
     pub next_branch: BranchId,
     /// The database's policy; `None` until the first page server has started.
@@ -155,17 +163,14 @@ impl Snapshot {
     }
 }
 
-/// Reads `<branch>/<shard>`, the end of a key.
-fn parse_shard(name: &str) -> Option<(BranchId, ShardId)> {
-    let (branch, shard) = name.split_once('/')?;
-    Some((BranchId(branch.parse().ok()?), ShardId(shard.parse().ok()?)))
-}
-
+/// A client of the directory. A caller that reads repeatedly keeps it, because later reads fetch only the changes.
 #[derive(Clone)]
 pub struct Directory {
     pub(super) metadata: Arc<dyn MetadataClient>,
     /// See [`Directory::recent`]. Clones share it.
     recent: Arc<parking_lot::Mutex<Option<Arc<Snapshot>>>>,
+    /// The result of the last read, to which the next one applies the changes. Clones share it.
+    mirror: Arc<parking_lot::Mutex<Mirror>>,
 }
 
 /// A change to a record: what it becomes (`None`: it goes), or why not.
@@ -174,7 +179,7 @@ type Change<'a, T> = &'a (dyn Fn(Option<T>) -> Result<Option<T>, DirectoryError>
 impl Directory {
     /// In a metadata map.
     pub fn new(metadata: Arc<dyn MetadataClient>) -> Directory {
-        Directory { metadata, recent: Arc::default() }
+        Directory { metadata, recent: Arc::default(), mirror: Arc::default() }
     }
 
     /// [`Directory::load`] for the rounds of an agent. The result is kept for [`Directory::recent`].
@@ -189,46 +194,24 @@ impl Directory {
         self.recent.lock().clone()
     }
 
-    /// Reads everything.
+    /// Reads everything. The read is linearizable.
     pub async fn load(&self) -> Result<Snapshot, DirectoryError> {
-        let (mut snapshot, mut names) = (Snapshot::default(), BTreeMap::new());
-        for (key, value) in self.metadata.list(PREFIX).await? {
-            if let Some(id) = key.strip_prefix(SERVERS) {
-                snapshot.servers.insert(id.to_owned(), ServerRecord::decode(&value.bytes)?);
-                snapshot.heartbeat_versions.insert(id.to_owned(), value.version);
-            } else if let Some(id) = key.strip_prefix(ZONES) {
-                snapshot.zones.insert(id.to_owned(), ZoneRecord::decode(&value.bytes)?);
-            } else if key.starts_with(BRANCHES) {
-                let record = BranchRecord::decode(&value.bytes)?;
-                snapshot.branches.insert(record.branch, record);
-            } else if let Some((branch, name)) = key.strip_prefix(LEASES).and_then(|rest| rest.split_once('/'))
-                && let Ok(branch) = branch.parse()
-            {
-                snapshot.leases.insert((BranchId(branch), name.to_owned()), LeaseRecord::decode(&value.bytes)?);
-            } else if let Some(shard) = key.strip_prefix(HORIZONS).and_then(parse_shard) {
-                snapshot.horizons.insert(shard, HorizonRecord::decode(&value.bytes)?);
-            } else if let Some(shard) = key.strip_prefix(INHERITED).and_then(parse_shard) {
-                snapshot.inherited.insert(shard, decode_number(&value.bytes)?.0);
-            } else if let Some(shard) = key.strip_prefix(DAMAGE).and_then(parse_shard) {
-                snapshot.damage.insert(shard, text(&value.bytes));
-            } else if key == POLICY {
-                snapshot.policy = Some(HistoryPolicy::decode(&value.bytes)?);
-            } else if key == STORE {
-                snapshot.store = Some(text(&value.bytes));
-            } else if key == REFUSAL {
-                snapshot.refusal = Some(text(&value.bytes));
-            } else if key == NEXT_BRANCH {
-                snapshot.next_branch = decode_number(&value.bytes)?;
-            } else if key == NAMES {
-                names = decode_names(&value.bytes)?;
-            }
-        }
-        for (branch, name) in names {
-            if let Some(record) = snapshot.branches.get_mut(&branch).filter(|record| !record.is_unnamed()) {
-                record.name = name;
-            }
-        }
+        let mut mirror = self.mirror.lock().clone();
+        mirror.apply(self.metadata.changes(PREFIX, mirror.cursor).await?)?;
+        let snapshot = mirror.snapshot.clone();
+        // Of concurrent reads, any may be the base of the next one.
+        *self.mirror.lock() = mirror;
         Ok(snapshot)
+    }
+
+    /// Writes a server's record if it still has `version`, in one request.
+    pub(super) async fn swap_server(
+        &self,
+        id: &str,
+        version: Option<u64>,
+        record: &ServerRecord,
+    ) -> Result<SwapOutcome, DirectoryError> {
+        Ok(self.metadata.compare_and_swap(&format!("{SERVERS}{id}"), version, Some(record.encode())).await?)
     }
 
     /// Bytes of all keys and values of the metadata map.
@@ -278,6 +261,7 @@ impl Directory {
         for (of, shard) in snapshot.damage.keys().filter(|(of, _)| *of == branch) {
             self.set_damage(*of, *shard, None).await?;
         }
+        self.wake_branch(&snapshot, branch).await?;
         for (of, name) in snapshot.leases.keys().filter(|(of, _)| *of == branch) {
             self.change_lease(*of, name, &|_| Ok(None)).await?;
         }

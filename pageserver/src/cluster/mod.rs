@@ -7,6 +7,7 @@
 //! pages/policy             how long history and deleted branches are kept
 //! pages/zones/<id>         one for each server with a zone: the zone, and the shards of which it has a secondary
 //! pages/damage/<branch>/<shard>  a shard's damage, and the position of its scrubber
+//! pages/dormant/<branch>/<shard> an unused shard that no server has attached
 //! pages/store              the identity of the object store that all of them use
 //! pages/refusal            why a server found that this log and its store do not belong together
 //! ```
@@ -21,7 +22,9 @@ pub mod agent;
 pub mod branches;
 pub mod descendants;
 pub mod directory;
+pub mod dormancy;
 mod hedging;
+mod mirror;
 mod names;
 pub mod plan;
 pub mod policy;

@@ -34,8 +34,10 @@ pub struct PlacementView<'a> {
     pub me: &'a str,
     /// Servers that live, itself included.
     pub alive: &'a BTreeSet<String>,
-    /// All branches.
+    /// The branches. Those whose shards are all dormant may be left out.
     pub branches: &'a BTreeMap<BranchId, BranchRecord>,
+    /// The dormant shards of these branches. No server attaches, claims or counts them.
+    pub dormant: &'a BTreeSet<ShardKey>,
     /// The attached shards, and whether each was lost to another owner.
     pub attached: &'a BTreeMap<ShardKey, bool>,
     /// The live server that has a shard's secondary.
@@ -44,7 +46,7 @@ pub struct PlacementView<'a> {
 
 /// The steps, in the order in which they are to be done.
 pub fn steps(sight: PlacementView<'_>) -> Vec<Step> {
-    let PlacementView { me, alive, branches, attached, secondaries } = sight;
+    let PlacementView { me, alive, branches, dormant, attached, secondaries } = sight;
     let mut steps = Vec::new();
     let mut loads: BTreeMap<&str, Vec<ShardKey>> = alive.iter().map(|id| (id.as_str(), Vec::new())).collect();
     let (mut orphans, mut moving) = (Vec::new(), false);
@@ -52,6 +54,7 @@ pub fn steps(sight: PlacementView<'_>) -> Vec<Step> {
     // What is being deleted is not served.
     let live = branches.iter().filter(|(_, record)| record.is_served());
     let shards = live.flat_map(|(branch, record)| record.shards().map(|(shard, placed)| ((*branch, shard), placed)));
+    let shards = shards.filter(|(key, _)| !dormant.contains(key));
     let mut known = BTreeSet::new();
     for (key, Placement { owner, moving_to }) in shards {
         known.insert(key);

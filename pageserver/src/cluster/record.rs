@@ -13,6 +13,8 @@
 //! zone:   version (1) · 'Z' · incarnation (16) · takes secondaries (1) · zone · count (4) · (branch (8) · shard (4))* · crc32 (4)
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
 //! policy: version (1) · 'P' · origin (1) · retention: bytes (8) · µs (8) · time for which deletions are kept, µs (8) · crc32 (4)
+//! dormant: version (1) · 'D' · shards (4) · basis (4) · length of the stream (8) · due, µs since 1970 (8) · earliest commit, µs (8, 0: none) ·
+//!         bytes: present (8) · history (8) · own (8) · layers (8) · garbage (8) · durable LSN (8) · horizon (8) · crc32 (4)
 //! options: version (1) · 'O' · retention: bytes (8) · µs (8), each all ones if it is not given · crc32 (4)
 //! ```
 //!
@@ -30,8 +32,10 @@ use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+use super::dormancy::DormantShard;
 use super::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
 use crate::compaction::Retention;
+use crate::shard::usage::ShardUsage;
 
 /// The branch that a new database begins with.
 pub const MAIN_BRANCH: BranchId = BranchId(1);
@@ -322,6 +326,48 @@ impl RetentionOptions {
         let options = RetentionOptions { bytes: given(input.u64()?), time_us: given(input.u64()?) };
         input.end()?;
         Ok(options)
+    }
+}
+
+impl DormantShard {
+    /// As it is stored.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        bytes.put_slice(&[VERSION, b'D']);
+        bytes.put_u32_le(self.shards);
+        bytes.put_u32_le(self.basis);
+        bytes.put_u64_le(self.stream_bytes);
+        bytes.put_u64_le(self.due.to_unix_us());
+        bytes.put_u64_le(self.earliest_commit_us.unwrap_or(0));
+        let ShardUsage { present_bytes, history_bytes, own_bytes, layers, garbage_objects, durable_lsn, horizon_lsn } =
+            self.usage;
+        for number in [present_bytes, history_bytes, own_bytes, layers, garbage_objects, durable_lsn.0, horizon_lsn.0] {
+            bytes.put_u64_le(number);
+        }
+        finish(bytes)
+    }
+
+    /// Checks and reads what [`DormantShard::encode`] gave.
+    pub fn decode(bytes: &[u8]) -> Result<DormantShard, RecordError> {
+        let mut input = Input::new(bytes, b'D')?;
+        let record = DormantShard {
+            shards: input.u32()?,
+            basis: input.u32()?,
+            stream_bytes: input.u64()?,
+            due: WallTime::from_unix_us(input.u64()?),
+            earliest_commit_us: Some(input.u64()?).filter(|time_us| *time_us > 0),
+            usage: ShardUsage {
+                present_bytes: input.u64()?,
+                history_bytes: input.u64()?,
+                own_bytes: input.u64()?,
+                layers: input.u64()?,
+                garbage_objects: input.u64()?,
+                durable_lsn: Lsn(input.u64()?),
+                horizon_lsn: Lsn(input.u64()?),
+            },
+        };
+        input.end()?;
+        Ok(record)
     }
 }
 

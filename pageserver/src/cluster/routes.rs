@@ -15,11 +15,12 @@ use futures::future::join_all;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-use super::directory::Directory;
+use super::directory::{Directory, Snapshot};
 use super::hedging::{self, Connection};
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, LayerCopies};
+use crate::demand::WAKES_WITHIN;
 use crate::host::scatter;
 use crate::shard::usage::ShardUsage;
 
@@ -50,13 +51,17 @@ impl Route {
         self.secondaries.get(usize::try_from(shard.0).ok()?)?.as_ref()
     }
 
-    fn names(&self, address: &String) -> bool {
-        self.addresses.contains(address) || self.secondaries.iter().flatten().any(|(known, _)| known == address)
-    }
-
     fn address(&self, shard: ShardId) -> &str {
         usize::try_from(shard.0).ok().and_then(|shard| self.addresses.get(shard)).map_or("", String::as_str)
     }
+}
+
+/// The result of the last refresh.
+#[derive(Default)]
+struct Known {
+    snapshot: Arc<Snapshot>,
+    /// The routes of the branches that have been asked for since.
+    routes: HashMap<BranchId, Arc<Route>>,
 }
 
 /// Page servers of any number of branches.
@@ -65,11 +70,9 @@ pub struct RoutedPages {
     connect: Box<Connect>,
     /// The zone of this process; empty: none.
     zone: String,
-    routes: RwLock<HashMap<BranchId, Arc<Route>>>,
+    known: RwLock<Known>,
     /// Clients by address; those no longer named go with the next refresh.
     clients: RwLock<HashMap<String, Arc<Connection>>>,
-    /// The reason why page servers refuse this log, as of the last refresh.
-    refusal: RwLock<Option<String>>,
     refreshed: tokio::sync::Mutex<Option<Instant>>,
 }
 
@@ -91,9 +94,8 @@ impl RoutedPages {
             directory,
             connect: Box::new(connect),
             zone: String::new(),
-            routes: RwLock::default(),
+            known: RwLock::default(),
             clients: RwLock::default(),
-            refusal: RwLock::default(),
             refreshed: tokio::sync::Mutex::default(),
         }
     }
@@ -115,6 +117,32 @@ impl RoutedPages {
             tokio::time::sleep_until(last + REFRESH_DISTANCE).await;
         }
         let snapshot = self.directory.load().await.map_err(unavailable)?;
+        self.clients.write().retain(|address, _| snapshot.servers.values().any(|server| server.address == *address));
+        *self.known.write() = Known { snapshot: Arc::new(snapshot), routes: HashMap::new() };
+        *refreshed = Some(Instant::now());
+        Ok(())
+    }
+
+    /// [`RoutedPages::refresh`] for a request that needs the shards of a branch. If they are dormant, it wakes them and waits for them.
+    /// Their owners would do the same, but may have left the cluster since.
+    async fn refresh_and_wake(&self, branch: BranchId) -> Result<(), PageError> {
+        self.refresh().await?;
+        let snapshot = self.known.read().snapshot.clone();
+        if !self.directory.wake_branch(&snapshot, branch).await.map_err(unavailable)? {
+            return Ok(());
+        }
+        let served = async {
+            while !matches!(tokio::time::timeout(PATIENCE, self.status_of_owners(branch)).await, Ok(Ok(_))) {
+                self.refresh().await?;
+                tokio::time::sleep(REFRESH_DISTANCE).await;
+            }
+            Ok(())
+        };
+        // After that time, the request itself finds out what is wrong.
+        tokio::time::timeout(WAKES_WITHIN, served).await.unwrap_or(Ok(()))
+    }
+
+    fn find_route(&self, snapshot: &Snapshot, branch: BranchId) -> Option<Route> {
         let address = |id: &str| snapshot.servers.get(id).map_or_else(String::new, |server| server.address.clone());
         let is_near = |id: &str| snapshot.zone_of(id).is_some_and(|record| record.zone == self.zone);
         // The record of a dead server stays in the directory. Of several secondaries, the one with the latest heartbeat is used.
@@ -131,22 +159,45 @@ impl RoutedPages {
             layout: record.layout,
             addresses: record.shards().map(|(_, placement)| address(&placement.owner)).collect(),
         };
-        let routes: HashMap<_, _> =
-            snapshot.branches.iter().map(|(branch, record)| (*branch, Arc::new(route(record)))).collect();
-        self.clients.write().retain(|address, _| routes.values().any(|route| route.names(address)));
-        *self.routes.write() = routes;
-        *self.refusal.write() = snapshot.refusal;
-        *refreshed = Some(Instant::now());
-        Ok(())
+        snapshot.branches.get(&branch).map(route)
+    }
+
+    fn known_route(&self, branch: BranchId) -> Option<Arc<Route>> {
+        if let Some(route) = self.known.read().routes.get(&branch) {
+            return Some(route.clone());
+        }
+        let mut known = self.known.write();
+        let route = Arc::new(self.find_route(&known.snapshot, branch)?);
+        known.routes.insert(branch, route.clone());
+        Some(route)
     }
 
     async fn route(&self, branch: BranchId) -> Result<Arc<Route>, PageError> {
-        let known = |routes: &HashMap<BranchId, Arc<Route>>| routes.get(&branch).cloned();
-        if let Some(route) = known(&self.routes.read()) {
+        if let Some(route) = self.known_route(branch) {
             return Ok(route);
         }
         self.refresh().await?;
-        known(&self.routes.read()).ok_or_else(|| unavailable(format!("no page server knows branch {branch}")))
+        self.known_route(branch).ok_or_else(|| unavailable(format!("no page server knows branch {branch}")))
+    }
+
+    /// The status of a branch, from its owners as of the last refresh.
+    async fn status_of_owners(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
+        if let Some(reason) = &self.known.read().snapshot.refusal {
+            return Err(unavailable(reason));
+        }
+        let route = self.route(branch).await?;
+        let mut addresses: Vec<_> = route.addresses.clone();
+        addresses.sort_unstable();
+        addresses.dedup();
+        let mut status: Option<PageServerStatus> = None;
+        for address in addresses {
+            if address.is_empty() {
+                return Err(unavailable(format!("branch {branch} has shards without a page server")));
+            }
+            let one = self.client(&address).status(branch).await?;
+            status = Some(status.map_or(one, |all| all.beside(one)));
+        }
+        status.ok_or_else(|| unavailable(format!("branch {branch} has no shards")))
     }
 
     fn connection(&self, address: &str) -> Arc<Connection> {
@@ -204,7 +255,7 @@ impl RoutedPages {
                 Ok(answers) => return answers,
                 Err(_) => {
                     // Without the directory there is nothing better than to wait on.
-                    let _ = self.refresh().await;
+                    let _ = self.refresh_and_wake(branch).await;
                     let has_moved =
                         |now: Arc<Route>| now.address(shard) != address || now.secondary(shard) != secondary;
                     if self.route(branch).await.is_ok_and(has_moved) {
@@ -238,7 +289,7 @@ impl PageClient for RoutedPages {
             if again.is_empty() {
                 break;
             }
-            if let Err(error) = self.refresh().await {
+            if let Err(error) = self.refresh_and_wake(branch).await {
                 tracing::warn!(%error, "cannot read the list of page servers");
                 break;
             }
@@ -261,6 +312,7 @@ impl PageClient for RoutedPages {
     }
 
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {
+        self.refresh_and_wake(branch).await?;
         self.owner(branch, shard).await?.scrub(branch, shard, pace).await
     }
 
@@ -273,11 +325,12 @@ impl PageClient for RoutedPages {
     }
 
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        self.refresh_and_wake(branch).await?;
         self.owner(branch, shard).await?.repair(branch, shard).await
     }
 
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
-        self.refresh().await?;
+        self.refresh_and_wake(branch).await?;
         let route = self.route(branch).await?;
         let mut addresses: Vec<_> = route.addresses.iter().filter(|address| !address.is_empty()).collect();
         addresses.sort_unstable();
@@ -291,22 +344,7 @@ impl PageClient for RoutedPages {
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
-        self.refresh().await?;
-        if let Some(reason) = &*self.refusal.read() {
-            return Err(unavailable(reason));
-        }
-        let route = self.route(branch).await?;
-        let mut addresses: Vec<_> = route.addresses.clone();
-        addresses.sort_unstable();
-        addresses.dedup();
-        let mut status: Option<PageServerStatus> = None;
-        for address in addresses {
-            if address.is_empty() {
-                return Err(unavailable(format!("branch {branch} has shards without a page server")));
-            }
-            let one = self.client(&address).status(branch).await?;
-            status = Some(status.map_or(one, |all| all.beside(one)));
-        }
-        status.ok_or_else(|| unavailable(format!("branch {branch} has no shards")))
+        self.refresh_and_wake(branch).await?;
+        self.status_of_owners(branch).await
     }
 }

@@ -72,10 +72,11 @@ impl Zoning {
     ) -> Result<(), DirectoryError> {
         let running = host.secondaries().all();
         let mut wanted: BTreeMap<ShardKey, ShardLayout> = BTreeMap::new();
-        for record in
-            snapshot.branches.values().filter(|record| record.is_served() && !snapshot.is_doomed(record.branch))
+        for record in snapshot.active.values().filter(|record| record.is_served() && !snapshot.is_doomed(record.branch))
         {
-            for (shard, placement) in record.shards() {
+            for (shard, placement) in
+                record.shards().filter(|(shard, _)| snapshot.dormancy((record.branch, *shard)).is_none())
+            {
                 let (key, owner) = ((record.branch, shard), &placement.owner);
                 // A secondary stays until another copy has replaced it: through a takeover, here or elsewhere.
                 let is_needed = running.get(&key).is_some_and(|secondary| match *owner == identity.id {

@@ -5,6 +5,7 @@ pub mod branch_history;
 pub mod error;
 pub mod owner;
 pub(crate) mod secondary;
+pub(crate) mod settled;
 pub mod usage;
 pub(crate) mod version;
 
@@ -97,6 +98,8 @@ pub(crate) struct Shard {
     horizon_told: AtomicBool,
     /// The LSN to which the expiry wants the horizon to advance.
     cutoff: AtomicU64,
+    /// See [`Shard::expired_until`].
+    expired_until: AtomicU64,
     /// See [`size_for_split`]; as last measured.
     split_size_bytes: AtomicU64,
     /// Names that were given away for jobs whose results are not wanted any more.
@@ -181,6 +184,7 @@ impl Shard {
             stop: watch::Sender::new(false),
             horizon_told: AtomicBool::new(false),
             cutoff: AtomicU64::new(0),
+            expired_until: AtomicU64::new(0),
             split_size_bytes: AtomicU64::new(0),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
             findings,

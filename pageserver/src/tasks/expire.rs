@@ -53,13 +53,12 @@ impl Budget {
 pub(crate) async fn expire(shard: Arc<Shard>) {
     let mut changes = shard.watch_changes();
     let mut budget = Budget { bytes: BURST_BYTES, refilled: Instant::now() };
-    // Nothing is left at or below this.
-    let mut done = Lsn::ZERO;
     let mut known = None;
     while !shard.stopping() && !shard.is_lost() {
         shard.pause(CHECK_DISTANCE).await;
         changes.borrow_and_update();
         let manifest = shard.manifest().await;
+        let done = shard.expired_until();
         if done == manifest.durable_lsn || !has_expired_history(&manifest, manifest.durable_lsn) {
             tokio::select! {
                 _ = changes.changed() => {}
@@ -78,7 +77,7 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
         shard.set_cutoff(cutoff);
         if cutoff > done && cutoff <= manifest.horizon {
             match pass(&shard, cutoff, (&mut budget, step)).await {
-                Ok(true) => done = cutoff,
+                Ok(true) => shard.set_expired_until(cutoff),
                 Ok(false) => shard.pause(step.min(AGING)).await,
                 Err(JobError::Stopped) => {}
                 Err(error) => after_failure(&shard, "expiry", &error).await,

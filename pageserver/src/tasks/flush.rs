@@ -193,7 +193,8 @@ pub(crate) fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) 
     if stream == branch { format!("pageserver/{shard}") } else { format!("pageserver/{branch}/{shard}") }
 }
 
-async fn try_report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) -> Result<(), LogError> {
+/// [`report`] for a caller that needs the outcome.
+pub(crate) async fn try_report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) -> Result<(), LogError> {
     let config = &shard.config;
     let (stream, _) = config.branch_history.stream_at(durable_lsn);
     if stream == config.branch && !shard.registered.load(Ordering::Relaxed) {

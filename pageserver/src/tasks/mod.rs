@@ -24,7 +24,7 @@ use crate::shard::Shard;
 
 pub(crate) use compact::{Compactor, compact};
 pub(crate) use expire::expire;
-pub(crate) use flush::{consumer_name, flush, report};
+pub(crate) use flush::{consumer_name, flush, report, try_report};
 pub(crate) use garbage::delete_garbage;
 pub(crate) use ingest::ingest;
 pub(crate) use inherited::tell_inherited;

@@ -43,6 +43,8 @@ pub(super) struct Shard {
     moving_to: String,
     /// The page servers with a read-only copy.
     secondaries: Vec<String>,
+    /// Whether the shard is detached because its branch is unused. The next use attaches it again.
+    dormant: bool,
 }
 
 /// The result of a split.
@@ -157,12 +159,13 @@ pub(super) async fn list_shards(State(console): Shared, Path(cluster): Path<Stri
     let storage = &console.storage;
     let ((shards, refusal), (_, servers), damage) =
         futures::try_join!(storage.placements(), storage.load(), storage.damage())?;
-    let shard = |ShardPlacement { branch, shard, owner, moving_to, secondaries }| Shard {
+    let shard = |ShardPlacement { branch, shard, owner, moving_to, secondaries, is_dormant }| Shard {
         branch,
         shard,
         owner,
         moving_to,
         secondaries,
+        dormant: is_dormant,
     };
     let lasting = damage.iter().filter(|object| object.damage.remedy.is_none());
     Ok(json(&Shards {

@@ -84,19 +84,20 @@ impl Image {
         known: &mut KnownBranches,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
         let (metadata, directory) = MemoryMetadata::of(point.state.clone());
-        if directory.load().await?.branches.is_empty() {
+        let mut snapshot = directory.load().await?;
+        if snapshot.branches.is_empty() {
             // A recovery point can precede the first page server's record of main.
             let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
             directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await?;
+            snapshot = directory.load().await?;
         }
-        let snapshot = directory.load().await?;
         known.begin_image(&snapshot);
         let parents: BTreeSet<BranchId> =
             snapshot.branches.values().filter_map(|record| Some(record.parent?.0)).collect();
         let scratch = ObjectStore::memory(RetryPolicy::none());
         let (mut layouts, mut manifests, mut ahead) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
         // Parents have lower numbers than their children.
-        for (&branch, record) in &snapshot.branches {
+        for (&branch, record) in snapshot.branches.iter() {
             // It has neither manifests nor log of its own. Its layers are named by its descendants.
             if record.retired && !record.deleting {
                 directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, record.layout)))).await?;
@@ -317,11 +318,14 @@ fn refuse_later(key: &str, found: &Manifest, generation: Generation) -> Result<(
 /// A page server deletes the layers of its shard that its manifest does not mention. Those that only other shards name are
 /// therefore listed as garbage, which stays while it is named.
 fn protect_shared_layers(manifests: &mut [Manifest]) {
-    let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
-    let named: BTreeSet<LayerId> = layers.map(|layer| layer.id()).collect();
+    let mut named = BTreeMap::<(BranchId, ShardId), BTreeSet<LayerId>>::new();
+    for layer in manifests.iter().flat_map(|manifest| &manifest.layers) {
+        named.entry((layer.branch, layer.shard)).or_default().insert(layer.id());
+    }
     for manifest in manifests {
+        let Some(own) = named.get(&(manifest.branch, manifest.shard)) else { continue };
         let live: BTreeSet<LayerId> = manifest.layers.iter().map(|layer| layer.id()).collect();
-        let own = named.difference(&live).filter(|id| (id.0, id.1) == (manifest.branch, manifest.shard));
+        let own = own.difference(&live);
         let garbage: BTreeSet<_> = own.map(|id| id.2).chain(manifest.garbage.iter().copied()).collect();
         manifest.garbage = garbage.into_iter().collect();
     }

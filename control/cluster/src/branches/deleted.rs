@@ -142,7 +142,8 @@ impl Storage {
     /// All that can be brought back: branches by number, and then restore points.
     pub async fn deleted(&self) -> Result<Vec<Deleted>, Refusal> {
         let mut deleted = Vec::new();
-        for record in self.directory.load().await?.branches.into_values().filter(BranchRecord::is_in_trash) {
+        let found = self.directory.load().await?;
+        for record in found.branches.values().filter(|record| record.is_in_trash()).cloned() {
             let trashed = record.trashed.expect("a branch in the trash has a time of deletion");
             let branch = record.branch;
             let id = branch.to_string();

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
 use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_pageserver::cluster::branches::refuse_protected;
@@ -22,6 +23,8 @@ use crate::instances::operation::{Refusal, RefusalKind};
 use crate::metadata::{change, decode, encode};
 use crate::storage::{BranchStatus, Storage, live};
 
+/// The prefix of the keys of expiry times and of restore points.
+const WATCHED: &str = "branches/";
 const EXPIRY: &str = "branches/expiry/";
 /// The time of a branch whose deletion has been decided.
 const EXPIRED: WallTime = WallTime::from_unix_us(0);
@@ -135,8 +138,25 @@ impl Storage {
     /// Deletes branches and restore points when they expire, and purges deleted ones when the policy allows it, without end.
     pub async fn keep_expiring(self: Arc<Self>) {
         let mut next_purge = Instant::now();
+        let mut changes = ChangeSignal::new(WATCHED);
         loop {
-            tokio::time::sleep(EXPIRE_EVERY).await;
+            // After a failure, the round below reports it.
+            let times = self.expiry_times().await.unwrap_or_else(|_| vec![EXPIRED]);
+            // The earliest time only decides when the next round begins.
+            let first = times.into_iter().min_by_key(|time| time.trusting_clocks()).unwrap_or(WallTime::NEVER);
+            let is_due = async {
+                loop {
+                    tokio::time::sleep(EXPIRE_EVERY).await;
+                    if self.clock.alone().have_reached(first) || Instant::now() >= next_purge {
+                        break;
+                    }
+                }
+            };
+            tokio::select! {
+                biased;
+                () = is_due => {}
+                () = changes.changed(&*self.metadata) => tokio::time::sleep(EXPIRE_EVERY).await,
+            }
             if let Err(error) = self.expire().await {
                 tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
             } else if Instant::now() >= next_purge {
@@ -146,6 +166,13 @@ impl Storage {
                 }
             }
         }
+    }
+
+    /// The times at which branches and restore points expire.
+    async fn expiry_times(&self) -> Result<Vec<WallTime>, Refusal> {
+        let mut times: Vec<WallTime> = self.expiries().await?.into_values().collect();
+        times.extend(self.restore_points().await?.iter().filter_map(|point| point.expires));
+        Ok(times)
     }
 
     /// Deletes the branches and restore points whose time has passed by two clocks. A branch stays while it has descendants, an

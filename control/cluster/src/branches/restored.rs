@@ -58,7 +58,7 @@ async fn restamp_deleted(
 impl Storage {
     /// Gives an end to all that [`hold_restored_history`] has left without one.
     pub(crate) async fn begin_restored_periods(&self, found: &Snapshot, clocks: TwoClocks) -> Result<(), Refusal> {
-        for ((branch, name), lease) in &found.leases {
+        for ((branch, name), lease) in found.leases.iter() {
             if name == LEASE
                 && lease.until == WallTime::NEVER
                 && let Some(retention) = found.retention_of(*branch)

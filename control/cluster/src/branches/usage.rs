@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::cluster::record::{BranchRecord, Placement};
 use alluvium_pageserver::shard::usage::ShardUsage;
 use alluvium_storage::ShardId;
@@ -36,13 +37,25 @@ impl Storage {
     pub async fn shard_states(&self) -> Result<Vec<ShardState>, Refusal> {
         let (found, mut asked) = (self.directory.load().await?, Vec::new());
         for record in found.branches.values().filter(|record| record.is_served()) {
-            asked.extend(record.shards().map(|(shard, placement)| self.shard_state(record, shard, placement)));
+            asked.extend(record.shards().map(|(shard, placement)| self.shard_state(&found, record, shard, placement)));
         }
         Ok(stream::iter(asked).buffered(SHARDS_AT_ONCE).collect().await)
     }
 
-    async fn shard_state(&self, record: &BranchRecord, shard: ShardId, placement: &Placement) -> ShardState {
-        let usage = match timeout(ANSWER_WITHIN, self.pages.usage(record.branch, shard)).await {
+    async fn shard_state(
+        &self,
+        found: &Snapshot,
+        record: &BranchRecord,
+        shard: ShardId,
+        placement: &Placement,
+    ) -> ShardState {
+        let usage = async {
+            match found.dormancy((record.branch, shard)) {
+                Some(dormant) => Ok(dormant.usage),
+                None => self.pages.usage(record.branch, shard).await,
+            }
+        };
+        let usage = match timeout(ANSWER_WITHIN, usage).await {
             Ok(answer) => answer.map_err(|error| error.to_string()),
             Err(_) => Err(format!("the page server did not respond within {} s", ANSWER_WITHIN.as_secs())),
         };

@@ -151,8 +151,9 @@ impl Storage {
     /// The damage that page servers have published: that which lasts, and that which was repaired in the last minutes.
     pub async fn damage(&self) -> Result<Vec<DamagedObject>, Refusal> {
         let (found, mut objects) = (self.directory.load().await?, Vec::new());
-        for ((branch, _), text) in &found.damage {
-            if let Some(record) = found.branches.get(branch).filter(|record| record.is_served()) {
+        // A shard with damage does not become dormant.
+        for record in found.active.values().filter(|record| record.is_served()) {
+            for text in record.layout.ids().filter_map(|shard| found.damage.get(&(record.branch, shard))) {
                 ShardCheck::decode(text).damage.into_iter().for_each(|damage| add(&mut objects, &record.name, damage));
             }
         }

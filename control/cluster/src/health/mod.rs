@@ -70,7 +70,7 @@ pub struct PageServerStatus {
     pub id: String,
     /// Where it answers computes: host:port.
     pub address: String,
-    /// Shards that are assigned to it, of all branches.
+    /// Shards that are assigned to it, of all branches, without dormant ones.
     pub shards: usize,
     /// Its zone; empty: none.
     pub zone: String,

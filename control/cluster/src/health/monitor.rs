@@ -120,11 +120,12 @@ impl Monitor {
         let loaded = async {
             let (computes, storage) = (&self.computes, &self.storage);
             let damage = reported_problems(&*self.metadata);
-            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), self.state(), damage)
+            let directory = async { Ok(storage.directory.load().await?) };
+            tokio::try_join!(computes.instances(), directory, storage.processes(), self.state(), damage)
         };
         let (loaded, of_shards) = tokio::join!(in_time(loaded), timeout(LOG_TIMEOUT, self.probes.round(&self.storage)));
         match loaded {
-            Ok(((instances, mut unassigned), (branches, servers), reports, (state, _), damage)) => {
+            Ok(((instances, mut unassigned), directory, reports, (state, _), damage)) => {
                 health.problems.extend(damage);
                 // The log has just answered. If it fails now, the next inspection reports that.
                 health
@@ -134,12 +135,16 @@ impl Monitor {
                 // Only branches with an instance are asked, so that idle ones cause no requests.
                 let is_served =
                     |name: &str| name == MAIN_NAME || instances.iter().any(|found| found.branch_name == name);
-                for branch in branches.iter().filter(|branch| !branch.deleting && is_served(&branch.name)) {
-                    health.problems.extend(self.storage.clock_problem(branch).await);
+                for branch in directory.active.values() {
+                    let is_attached = directory.dormant_records(branch.branch).next().is_none();
+                    if branch.is_live() && is_attached && is_served(&branch.name) {
+                        health.problems.extend(self.storage.clock_problem(branch).await);
+                    }
                 }
                 unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
                 health.add_computes(&instances, &unassigned);
                 if !self.is_one_process {
+                    let servers = self.storage.page_servers(&directory);
                     // An outage of the log service is a problem of its own.
                     health.problems.extend(in_time(self.storage.ignored_options(&servers)).await.into_iter().flatten());
                     health.problems.extend(clocks::problem(&reports));

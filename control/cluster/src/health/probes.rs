@@ -1,6 +1,6 @@
 //! Measuring shards: whether each one's owner answers a read, and whether it goes on reading the log.
 //!
-//! Every round asks the shards of `main`, those that failed before, and those of a few other branches in turn.
+//! Every round asks the shards of `main`, those that failed before, and those of a few other branches in turn. Dormant shards are not asked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,8 +50,10 @@ pub(crate) struct ShardProbes(Mutex<State>);
 
 impl State {
     fn choose<'a>(&mut self, found: &'a Snapshot) -> Vec<&'a BranchRecord> {
-        self.doubts.retain(|(branch, _), _| found.branches.get(branch).is_some_and(|record| record.is_live()));
-        let all: Vec<_> = found.branches.values().filter(|record| record.is_live()).collect();
+        self.doubts.retain(|key, _| {
+            found.dormancy(*key).is_none() && found.active.get(&key.0).is_some_and(|record| record.is_live())
+        });
+        let all: Vec<_> = found.active.values().filter(|record| record.is_live()).collect();
         let (before, after) = all.split_at(all.partition_point(|record| record.branch <= self.turn));
         let in_turn = || after.iter().chain(before).copied();
         let mut chosen: Vec<_> = in_turn().take(BRANCHES_IN_ROUND).collect();
@@ -114,14 +116,15 @@ async fn probe_branch(
         // The outage of the log service is a problem of its own.
         Some(timeout(ANSWER_WITHIN, log.status(branch)).await.ok()?.ok()?.durable_lsn)
     };
-    let probes = record.layout.ids().map(|shard| timeout(ANSWER_WITHIN, storage.pages.probe(branch, shard)));
+    let shards: Vec<ShardId> = record.layout.ids().filter(|shard| found.dormancy((branch, *shard)).is_none()).collect();
+    let probes = shards.clone().into_iter().map(|shard| timeout(ANSWER_WITHIN, storage.pages.probe(branch, shard)));
     let (log_end, answers) = futures::join!(log_end, join_all(probes));
     let doubts = answers.into_iter().map(|answer| match answer {
         Ok(Ok(read)) => log_end.is_some_and(|end| read < end).then_some(Doubt::Behind(read)),
         Ok(Err(error)) => Some(Doubt::Fails(error.to_string())),
         Err(_) => Some(Doubt::Fails(format!("timed out after {} s", ANSWER_WITHIN.as_secs()))),
     });
-    record.layout.ids().map(|shard| (branch, shard)).zip(doubts).collect()
+    shards.into_iter().map(|shard| (branch, shard)).zip(doubts).collect()
 }
 
 #[cfg(test)]
@@ -150,8 +153,10 @@ mod tests {
     #[test]
     fn every_branch_has_its_turn_and_a_round_stays_small() {
         let record = |number| BranchRecord::new(BranchId(number), &format!("b{number}"), ShardLayout::SINGLE);
-        let branches = (1..=100).map(|number| (BranchId(number), record(number))).collect();
-        let (found, mut state) = (Snapshot { branches, ..Snapshot::default() }, State::default());
+        let branches =
+            std::sync::Arc::new(BTreeMap::from_iter((1..=100).map(|number| (BranchId(number), record(number)))));
+        let (found, mut state) =
+            (Snapshot { active: branches.clone(), branches, ..Snapshot::default() }, State::default());
         let rounds: Vec<_> = (0..13).map(|_| state.choose(&found)).collect();
         assert!(rounds.iter().all(|round| round.len() <= BRANCHES_IN_ROUND + 1));
         assert!(found.branches.values().all(|record| rounds.iter().flatten().any(|asked| *asked == record)));

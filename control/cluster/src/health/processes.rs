@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::instances::operation::Refusal;
-use crate::instances::presence::{self, GONE_AFTER};
+use crate::instances::presence;
 use crate::memory::CACHE_HEARTBEAT;
 use crate::storage::Storage;
 
 /// Interval between two reports of a process.
-pub const REPORT_EVERY: Duration = Duration::from_millis(500);
+pub const REPORT_EVERY: Duration = Duration::from_secs(1);
+/// A process that has not reported for so long has ended.
+const GONE_AFTER: Duration = Duration::from_millis(2_500);
 /// The stream under which reports are kept: no branch has this number.
 const REPORTS: BranchId = BranchId(u64::MAX);
 /// A report has 256 bytes at most, so longer names are cut.
@@ -87,7 +89,8 @@ impl Storage {
         if !self.is_one_process {
             let nodes = presence::present(&*self.log, &StatusCaller::Other).await?.into_iter();
             let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));
-            let servers = self.load().await?.1.into_iter().filter(|server| server.shards > 0);
+            let servers =
+                self.page_servers(&self.directory.load().await?).into_iter().filter(|server| server.shards > 0);
             for (tier, mut name) in computes.chain(servers.map(|server| (PAGES, server.id))) {
                 name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
                 if !found.iter().any(|process| process.tier == tier && process.name == name) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use alluvium_logstore::client::{LogClient, MetadataClient, StatusCaller, SwapOutcome};
 use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
@@ -34,6 +35,7 @@ const SETTLE_EVERY: Duration = Duration::from_secs(1);
 pub struct Computes {
     log: Arc<dyn LogClient>,
     metadata: Arc<dyn MetadataClient>,
+    directory: Directory,
     clock: WallClock,
     /// Everything runs in one process, with so many replicas at most.
     replicas_within: Option<u32>,
@@ -46,7 +48,7 @@ fn refuse<T>(kind: RefusalKind, message: impl Into<String>) -> Result<T, Refusal
 impl Computes {
     /// Of the cluster that a log service belongs to.
     pub fn new(log: Arc<dyn LogClient>, metadata: Arc<dyn MetadataClient>, clock: WallClock) -> Computes {
-        Computes { log, metadata, clock, replicas_within: None }
+        Computes { log, directory: Directory::new(metadata.clone()), metadata, clock, replicas_within: None }
     }
 
     /// The same where some things cannot be changed: all in one process, which is the primary.
@@ -111,8 +113,9 @@ impl Computes {
         found.ok_or_else(|| Refusal::new(RefusalKind::NotFound, format!("there is no instance {id:?}")))
     }
 
-    async fn directory(&self) -> Result<BranchDirectory, Refusal> {
-        let directory = Directory::new(self.metadata.clone()).load().await;
+    /// The directory of branches and page servers.
+    pub async fn directory(&self) -> Result<BranchDirectory, Refusal> {
+        let directory = self.directory.load().await;
         directory.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))
     }
 
@@ -228,7 +231,8 @@ impl Computes {
                     .directory()
                     .await?
                     .branches
-                    .remove(&branch)
+                    .get(&branch)
+                    .cloned()
                     .map_or(wanted.branch.clone(), |record| record.name);
                 let is_suspended = wanted.is_suspended && wanted.suspend_after_seconds.is_some();
                 Ok(changed(Instance { branch, is_suspended, ..wanted }, None))
@@ -303,18 +307,30 @@ impl Computes {
     pub async fn keep_settling(&self, stopped: impl Future<Output = ()>) {
         let mut stopped = std::pin::pin!(stopped);
         let mut scaler = Scaler::default();
+        let mut changes = ChangeSignal::new(ALL);
+        let mut is_idle = false;
         loop {
-            tokio::select! {
-                () = &mut stopped => return,
-                () = tokio::time::sleep(SETTLE_EVERY) => {
-                    if let Err(error) = self.operations().await {
-                        tracing::warn!(%error, "cannot check the admin API's pending operations");
-                    }
-                    if let Err(error) = self.scale_pools(&mut scaler).await {
-                        tracing::warn!(%error, "cannot autoscale the pools of read replicas");
-                    }
+            let next_round = async {
+                if is_idle {
+                    changes.changed(&*self.metadata).await;
                 }
+                tokio::time::sleep(SETTLE_EVERY).await;
+            };
+            tokio::select! {
+                biased;
+                () = &mut stopped => return,
+                () = next_round => {}
             }
+            let operations = self.operations().await;
+            if let Err(error) = &operations {
+                tracing::warn!(%error, "cannot check the admin API's pending operations");
+            }
+            let has_pools = self.scale_pools(&mut scaler).await;
+            if let Err(error) = &has_pools {
+                tracing::warn!(%error, "cannot autoscale the pools of read replicas");
+            }
+            let have_ended = operations.is_ok_and(|all| all.iter().all(|(operation, _)| operation.ended_us.is_some()));
+            is_idle = have_ended && matches!(has_pools, Ok(false));
         }
     }
 
@@ -328,11 +344,13 @@ impl Computes {
     }
 
     /// Changes the size of pools that follow their load, as `scaler` says. One process of a cluster is enough to do so; of several, the
-    /// first one changes it.
-    async fn scale_pools(&self, scaler: &mut Scaler) -> Result<(), Refusal> {
+    /// first one changes it. Returns whether there is such a pool.
+    async fn scale_pools(&self, scaler: &mut Scaler) -> Result<bool, Refusal> {
+        let mut has_pools = false;
         let now = Instant::now();
         for InstanceStatus { id, instance, nodes, etag, .. } in self.instances().await?.0 {
             let Some(limits) = instance.auto_scaling else { continue };
+            has_pools = true;
             let serving = nodes.iter().filter(|node| node.is_present && node.node.state.serves());
             let loads: Vec<f64> = serving.map(|node| node.node.load).collect();
             let Some(node_count) = scaler.decide(&id, limits, instance.node_count, &loads, now) else { continue };
@@ -356,7 +374,7 @@ impl Computes {
                 _ => {}
             }
         }
-        Ok(())
+        Ok(has_pools)
     }
 
     /// One operation, brought as far as it can be now.

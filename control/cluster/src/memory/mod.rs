@@ -16,6 +16,7 @@ pub mod sizer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::change_signal::ChangeSignal;
 use alluvium_logstore::client::{LogClient, MetadataClient, ReplicaReport, StatusCaller};
 use alluvium_storage::Lsn;
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,8 @@ use crate::metadata::{NODES, change, decode};
 
 const CACHES: &str = "volatile/caches/";
 const CACHE_SIZES: &str = "sizes/caches/";
-const COMPUTE_SIZES: &str = "sizes/computes/";
+/// The prefix of the keys that hold the sizes which operators have given to computes.
+pub const COMPUTE_SIZES: &str = "sizes/computes/";
 
 /// Smallest memory of a compute. Less leaves no room for the pages that one transaction touches.
 pub const MIN_COMPUTE_BYTES: u64 = 64 << 20;
@@ -107,6 +109,14 @@ impl MemoryDirectory {
             nodes.push(CacheNodeStatus { name, record: decode(key, value)?, is_present });
         }
         Ok(nodes)
+    }
+
+    /// Resolves when a cache node has published its record, or the log has failed.
+    pub async fn first_cache_node(&self) {
+        let mut changes = ChangeSignal::new(CACHES);
+        while self.metadata.list(CACHES).await.is_ok_and(|records| records.is_empty()) {
+            changes.changed(&*self.metadata).await;
+        }
     }
 
     /// One cache node.

@@ -1,21 +1,24 @@
 //! A server's part in the cluster: it sends heartbeats, reads those of others, and serves the shards assigned to it.
 
 mod alone;
+pub(super) mod idle;
 mod retire;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogError;
+use alluvium_logstore::client::{LogError, SwapOutcome};
+use alluvium_logstore::history::run_id;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::idle::{Idleness, dormant_of_active};
 use self::retire::Retirements;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
@@ -49,8 +52,11 @@ pub struct Agent {
     /// Branches that are being deleted, and since when that was seen.
     deleting: HashMap<BranchId, Instant>,
     retirements: Retirements,
-    /// Begins the next round early.
-    wake: Arc<Notify>,
+    idleness: Idleness,
+    /// [`Snapshot::branches`] as it was when [`Agent::finish_splits`] last succeeded.
+    split_checked: Arc<BTreeMap<BranchId, BranchRecord>>,
+    /// [`Snapshot::damage`] and the number of branches when the records of deleted branches were last removed.
+    damage_checked: (Arc<BTreeMap<ShardKey, String>>, usize),
 }
 
 /// Another process has taken this server's name.
@@ -72,20 +78,45 @@ fn rounds() -> tokio::time::Interval {
 /// Tells that the server lives, until another process has its name.
 async fn beat(identity: Identity, directory: Directory) -> DirectoryError {
     let mut rounds = rounds();
+    let mut version = None;
     for beat in 1.. {
         rounds.tick().await;
-        let change = |found: Option<ServerRecord>| match found {
-            Some(found) if found.incarnation != identity.incarnation => Err(usurped(&identity.id)),
-            // Removed by an operator or server that took this one for dead. It is alive.
-            _ => Ok(Some(identity.record(beat))),
-        };
-        match directory.change_server(&identity.id, &change).await {
-            Ok(()) => {}
+        match send_beat(&identity, &directory, beat, version.take()).await {
+            Ok(written) => version = written,
             Err(error @ DirectoryError::Refused(_)) => return error,
             Err(error) => failed(&error),
         }
     }
     unreachable!("half a second is long enough for 2^64 of them")
+}
+
+/// Writes one heartbeat. `version` is that of this process's last one, which saves a read. Returns the version of the new one.
+async fn send_beat(
+    identity: &Identity,
+    directory: &Directory,
+    beat: u64,
+    version: Option<u64>,
+) -> Result<Option<u64>, DirectoryError> {
+    let record = identity.record(beat);
+    // A swap keeps waiting for a leader that hangs, whereas the read below finds the next leader.
+    if version.is_some()
+        && let Ok(Ok(SwapOutcome::Swapped { version })) =
+            tokio::time::timeout(BEAT, directory.swap_server(&identity.id, version, &record)).await
+    {
+        return Ok(version);
+    }
+    let change = |found: Option<ServerRecord>| match found {
+        Some(found) if found.incarnation != identity.incarnation => Err(usurped(&identity.id)),
+        // Removed by an operator or server that took this one for dead. It is alive.
+        _ => Ok(Some(record.clone())),
+    };
+    directory.change_server(&identity.id, &change).await?;
+    let snapshot = directory.load().await?;
+    Ok(snapshot
+        .heartbeat_versions
+        .get(&identity.id)
+        .copied()
+        .filter(|_| snapshot.servers.get(&identity.id) == Some(&record)))
 }
 
 /// The error of a round if it shows that the log is not the store's. Other errors are logged.
@@ -103,9 +134,17 @@ fn mismatch_of(outcome: Result<(), DirectoryError>) -> Option<DirectoryError> {
 /// Accepts each new run of the log, until one does not match the store. Commits wait for this, so it waits for no other work.
 async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
     let mut rounds = rounds();
+    let mut accepted = None;
     loop {
         rounds.tick().await;
-        if let Some(mismatch) = mismatch_of(directory.accept_run(host.store(), host.log()).await) {
+        // The answers to the heartbeats tell the client of a new run.
+        let run = host.log().position().map(run_id);
+        if accepted.is_some_and(|(known, at): (_, Instant)| known == run && at.elapsed() < DEAD_AFTER) {
+            continue;
+        }
+        let outcome = directory.accept_run(host.store(), host.log()).await;
+        accepted = outcome.is_ok().then(|| (run, Instant::now()));
+        if let Some(mismatch) = mismatch_of(outcome) {
             return mismatch;
         }
     }
@@ -114,10 +153,20 @@ async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
 impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
-        let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
-        let (retirements, wake) = Default::default();
-        let refusals = directory.clone();
-        Agent { identity, directory, refusals, host, zoning: None, seen, targets, deleting, retirements, wake }
+        Agent {
+            identity,
+            refusals: directory.clone(),
+            directory,
+            host,
+            zoning: None,
+            seen: HashMap::new(),
+            targets: BTreeMap::new(),
+            deleting: HashMap::new(),
+            retirements: Retirements::default(),
+            idleness: Idleness::default(),
+            split_checked: Arc::default(),
+            damage_checked: Default::default(),
+        }
     }
 
     /// Publishes the refusal of a log through another client. One that detects a rollback cannot write to that log.
@@ -134,7 +183,8 @@ impl Agent {
 
     /// A task without end that makes the agent serve a new branch at once, instead of in its next round.
     pub fn watch_branches(&self) -> BoxFuture<'static, ()> {
-        let (metadata, wake) = (self.directory.metadata.clone(), self.wake.clone());
+        let metadata = self.directory.metadata.clone();
+        let demand = self.host.demand().clone();
         Box::pin(async move {
             let mut known = Vec::new();
             loop {
@@ -143,7 +193,7 @@ impl Agent {
                         let keys: Vec<String> = state.values.into_iter().map(|(key, _)| key).collect();
                         if keys != known {
                             known = keys;
-                            wake.notify_one();
+                            demand.round_due.notify_one();
                         }
                     }
                 }
@@ -203,7 +253,7 @@ impl Agent {
             tokio::select! {
                 biased;
                 _ = rounds.tick() => {}
-                () = self.wake.notified() => {}
+                () = self.host.demand().round_due.notified() => {}
             }
             if let Some(mismatch) = mismatch_of(self.round(database).await) {
                 return mismatch;
@@ -269,13 +319,16 @@ impl Agent {
         if snapshot.refusal.is_some() {
             self.directory.set_refusal(None).await?;
         }
+        let snapshot = self.wake_used(snapshot).await?;
+        self.hold_requests(&snapshot);
         let alive = self.alive(&snapshot);
         let attached = self.host.attached();
         let secondaries = &snapshot.live_secondaries(&alive);
         let sight = PlacementView {
             me: &self.identity.id,
             alive: &alive,
-            branches: &snapshot.branches,
+            branches: &snapshot.active,
+            dormant: &dormant_of_active(&snapshot),
             attached: &attached,
             secondaries,
         };
@@ -306,6 +359,7 @@ impl Agent {
             let (key, target) = outcome?;
             self.targets.insert(key, target);
         }
+        self.release_requests();
         if let Some(zoning) = &mut self.zoning {
             zoning.round((&self.identity, &self.directory, &self.host), &snapshot, &alive).await?;
         }
@@ -313,14 +367,16 @@ impl Agent {
             self.finish_splits(&snapshot).await?;
             self.sweep(&snapshot).await?;
             self.retire(&snapshot).await;
+            self.review_dormant(&snapshot).await?;
         }
         self.split_large(&snapshot).await?;
+        self.make_unused_dormant(&snapshot).await;
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
         self.publish_damage(&snapshot).await
     }
 
     /// Records the damage and the scrubber's position of this server's shards, where the directory has others.
-    async fn publish_damage(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+    async fn publish_damage(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         for (branch, shard) in self.host.attached().into_keys() {
             let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
             let stored = snapshot.damage.get(&(branch, shard)).map_or("", String::as_str);
@@ -331,10 +387,15 @@ impl Agent {
                 self.directory.set_damage(branch, shard, Some(check)).await?;
             }
         }
+        let (damage, branches) = &self.damage_checked;
+        if Arc::ptr_eq(damage, &snapshot.damage) && *branches == snapshot.branches.len() {
+            return Ok(());
+        }
         // A server that was paused may have written one after its branch was deleted.
         for (branch, shard) in snapshot.damage.keys().filter(|(branch, _)| snapshot.is_gone(*branch)) {
             self.directory.set_damage(*branch, *shard, None).await?;
         }
+        self.damage_checked = (snapshot.damage.clone(), snapshot.branches.len());
         Ok(())
     }
 
@@ -356,7 +417,10 @@ impl Agent {
 
     /// Splits the descendants of a split branch, in case the split was interrupted: a shard that has no manifest yet
     /// cannot begin with layers that its ancestor has spread over more shards, and would never be served.
-    async fn finish_splits(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+    async fn finish_splits(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+        if Arc::ptr_eq(&self.split_checked, &snapshot.branches) {
+            return Ok(());
+        }
         for record in snapshot.branches.values().filter(|record| !record.retired) {
             let Some(branch_history) = snapshot.branch_history(record.branch) else { continue };
             let ancestors =
@@ -366,6 +430,7 @@ impl Agent {
                 self.directory.split_branch(record.branch, layout).await?;
             }
         }
+        self.split_checked = snapshot.branches.clone();
         Ok(())
     }
 
@@ -380,7 +445,7 @@ impl Agent {
     async fn sweep(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         let now = Instant::now();
         self.deleting.retain(|branch, _| snapshot.branches.get(branch).is_some_and(|record| record.deleting));
-        for record in snapshot.branches.values() {
+        for record in snapshot.active.values() {
             let Some(branch_history) = snapshot.branch_history(record.branch) else {
                 self.remove_orphan(record).await?;
                 continue;

@@ -58,7 +58,7 @@ impl Agent {
     pub(super) async fn retire(&mut self, snapshot: &Snapshot) {
         let is_due = |record: &&BranchRecord| record.hidden && !record.deleting;
         self.retirements.0.retain(|branch, _| snapshot.branches.get(branch).filter(is_due).is_some());
-        for record in snapshot.branches.values().filter(is_due) {
+        for record in snapshot.active.values().filter(is_due) {
             let (branch, now) = (record.branch, Instant::now());
             let progress = self.retirements.0.entry(branch).or_insert(Progress { since: now, collected: None });
             // The first pause is for a deletion that is taken back, the second for the owners to detach.

@@ -13,7 +13,12 @@ use crate::cluster::descendants::RegisteredDescendants;
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
-async fn create(cluster: &Cluster, name: &str, parent: &str, point: BranchPoint) -> Result<(BranchId, Lsn), String> {
+pub(super) async fn create(
+    cluster: &Cluster,
+    name: &str,
+    parent: &str,
+    point: BranchPoint,
+) -> Result<(BranchId, Lsn), String> {
     let wanted = NewBranch { name, parent, point, now_us: 1 };
     let record = cluster.branches().create(&wanted).await.map_err(|error| error.to_string())?;
     Ok((record.branch, record.parent.expect("it has one").1))
@@ -203,7 +208,7 @@ async fn a_branch_with_children_is_deleted() {
     assert!(create(&cluster, "late", &BRANCH.to_string(), BranchPoint::Now).await.is_err());
     tokio::time::sleep(Duration::from_secs(100)).await;
     // The middle one holds nothing that is needed. The first keeps its tombstones, and the layers that are inherited.
-    assert_eq!(load(&cluster).await.branches.into_keys().collect::<Vec<_>>(), [BRANCH, restored[1]]);
+    assert_eq!(load(&cluster).await.branches.keys().copied().collect::<Vec<_>>(), [BRANCH, restored[1]]);
     assert_eq!(objects(restored[0]).await, Vec::<String>::new());
     assert!(cluster.host("a").attached().keys().all(|(branch, _)| *branch == restored[1]));
     let heirs = (0..2).map(|shard| ((restored[1], alluvium_storage::ShardId(shard)), None)).collect();
@@ -238,6 +243,8 @@ async fn branches_leave_room_in_the_metadata() {
 async fn idle_branches_cause_no_requests() {
     use std::sync::atomic::Ordering::SeqCst;
     let mut cluster = Cluster::new(505, 1).await;
+    // The branches stay attached, as they do while a compute serves them.
+    cluster.dormant_after = Duration::from_secs(86_400);
     cluster.retention_bytes = 200 << 10;
     let (client, log, metadata) = (cluster.client(), cluster.fixture.log.clone(), cluster.metadata.clone());
     cluster.start("a");

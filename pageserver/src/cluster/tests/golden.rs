@@ -10,12 +10,14 @@ use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::cluster::dormancy::DormantShard;
 use crate::cluster::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
 use crate::cluster::record::{
     BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, Trashed, ZoneRecord, decode_names, decode_number,
     encode_names, encode_number,
 };
 use crate::compaction::Retention;
+use crate::shard::usage::ShardUsage;
 
 /// The bytes of a golden file, hexadecimal, thirty-two a line.
 fn stored(name: &str) -> Vec<u8> {
@@ -88,4 +90,20 @@ fn records_of_all_versions() {
     check("policy", &policy, &policy.encode(), HistoryPolicy::decode);
     let options = RetentionOptions { bytes: None, time_us: Some(3_600_000_000) };
     check("options", &options, &options.encode(), RetentionOptions::decode);
+}
+
+#[test]
+fn the_record_of_a_dormant_shard_is_stable() {
+    let usage = ShardUsage {
+        present_bytes: 9,
+        history_bytes: 10,
+        own_bytes: 11,
+        layers: 12,
+        garbage_objects: 13,
+        durable_lsn: Lsn(14),
+        horizon_lsn: Lsn(15),
+    };
+    let due = WallTime::from_unix_us(7);
+    let record = DormantShard { shards: 4, basis: 5, stream_bytes: 6, due, earliest_commit_us: Some(8), usage };
+    check("dormant", &record, &record.encode(), DormantShard::decode);
 }

@@ -1,6 +1,7 @@
 //! Records, plans, and clusters of several servers in one process.
 
 mod branching;
+mod dormancy;
 mod golden;
 mod leases;
 mod policy;
@@ -91,7 +92,8 @@ fn lineages() {
     for (number, parent) in [(1, None), (2, Some((1, 100))), (3, Some((2, 150))), (4, Some((2, 50))), (6, Some((5, 1)))]
     {
         let parent = parent.map(|(branch, lsn)| (BranchId(branch), Lsn(lsn)));
-        snapshot.branches.insert(BranchId(number), BranchRecord { parent, ..branch(number, &[("", "")]) });
+        std::sync::Arc::make_mut(&mut snapshot.branches)
+            .insert(BranchId(number), BranchRecord { parent, ..branch(number, &[("", "")]) });
     }
     let stream = |branch: u64, lsn: u64| {
         let (stream, until) = snapshot.branch_history(BranchId(branch)).expect("complete").stream_at(Lsn(lsn));
@@ -138,6 +140,7 @@ fn plans() {
         let branches = BTreeMap::from([(BranchId(1), branch(1, placements))]);
         let attached = attached.iter().map(|(shard, lost)| (key(1, *shard), *lost)).collect();
         let found = steps(PlacementView {
+            dormant: &Default::default(),
             me: "me",
             alive: &alive,
             branches: &branches,
@@ -167,6 +170,7 @@ fn plans_come_to_rest() {
             let branches = BTreeMap::from([(BranchId(1), record.clone())]);
             let mine = attached.entry(me.to_owned()).or_default();
             let found = steps(PlacementView {
+                dormant: &Default::default(),
                 me,
                 alive: &alive,
                 branches: &branches,

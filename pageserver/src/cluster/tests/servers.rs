@@ -129,6 +129,7 @@ pub struct Cluster {
     /// For servers that are started from now on.
     pub retention_bytes: u64,
     pub split_bytes: u64,
+    pub dormant_after: Duration,
     agents: HashMap<String, (watch::Sender<bool>, tokio::task::JoinHandle<()>)>,
 }
 
@@ -146,6 +147,7 @@ impl Cluster {
             hosts: Hosts::default(),
             retention_bytes: 1 << 30,
             split_bytes: u64::MAX,
+            dormant_after: config().dormant_after,
             agents: HashMap::new(),
         }
     }
@@ -157,6 +159,7 @@ impl Cluster {
         let mut config = PageServerConfig { descendants: Some(Arc::new(descendants)), ..config() };
         config.retention_options.bytes = Some(self.retention_bytes);
         config.split_bytes = self.split_bytes;
+        config.dormant_after = self.dormant_after;
         let host = Arc::new(PageHost::new(config, self.fixture.store.clone(), self.fixture.log.clone()));
         self.hosts.lock().insert(id.to_owned(), host.clone());
         let identity = Identity { id: id.to_owned(), address: id.to_owned(), incarnation: Uuid::new_v4() };

@@ -88,7 +88,7 @@ fn wanted<'a>(name: &'a str, parent: &'a str, point: BranchPoint) -> NewBranch<'
 async fn nothing_is_left_but(cluster: &Cluster, expected: &[BranchId]) {
     let store = cluster.fixture.store.clone();
     eventually("nothing is left of what was undone", async || {
-        let left: Vec<_> = cluster.directory.load().await.expect("readable").branches.into_keys().collect();
+        let left: Vec<_> = cluster.directory.load().await.expect("readable").branches.keys().copied().collect();
         let objects = store.list("branches").await.expect("listed");
         let of_those = |key: &String| expected.iter().any(|branch| key.starts_with(&format!("branches/{branch}/")));
         left == expected && objects.iter().all(of_those)

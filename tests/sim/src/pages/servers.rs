@@ -73,6 +73,8 @@ impl Plane {
                 block_cache_bytes: cache_bytes,
                 wait_timeout: Duration::from_secs(3),
                 retry_pause: Duration::from_millis(200),
+                // In half of the runs, shards become dormant even between the requests of their computes.
+                dormant_after: Duration::from_secs(if options.buffer_age_ms.is_multiple_of(2) { 1 } else { 30 }),
                 clock,
                 scrub_pause: Duration::from_millis(
                     world.random.between(options.scrub_every_ms.0, options.scrub_every_ms.1),

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore::client::{
+    LogError, MetadataChanges, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome,
+};
+use alluvium_storage::LogPosition;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -63,6 +66,10 @@ impl MetadataClient for RemoteMetadata {
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
         self.0.list(prefix).await
+    }
+
+    async fn changes(&self, prefix: &str, since: Option<LogPosition>) -> Result<MetadataChanges, LogError> {
+        self.0.changes(prefix, since).await
     }
 
     async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {

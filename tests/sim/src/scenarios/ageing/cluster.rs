@@ -73,6 +73,7 @@ fn page_config(machine: Machine, retention_us: Option<u64>) -> PageServerConfig 
         frozen_bytes: 32 << 10,
         buffer_age: Duration::from_secs(2),
         recent_commits: 4,
+        dormant_after: Duration::from_secs(5),
         // Every read goes to the store.
         page_cache_bytes: 0,
         block_cache_bytes: 0,

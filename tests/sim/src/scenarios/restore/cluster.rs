@@ -129,6 +129,7 @@ fn page_config(dice: &Dice) -> PageServerConfig {
         buffer_bytes,
         frozen_bytes: buffer_bytes * 2,
         recent_commits: 8,
+        dormant_after: Duration::from_secs(2),
         buffer_age: Duration::from_millis(dice.between(1_000, 9_000)),
         // Every read goes to the store.
         page_cache_bytes: 0,

@@ -1,0 +1,172 @@
+//! The agent's part in [dormancy](crate::cluster::dormancy): it makes unused shards dormant, and wakes those that are needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use alluvium_storage::BranchId;
+use futures::future::{join_all, try_join_all};
+use tokio::time::{Instant, timeout};
+
+use super::{Agent, BEAT};
+use crate::cluster::descendants::kept_in;
+use crate::cluster::directory::{DirectoryError, Snapshot};
+use crate::cluster::dormancy::DormantShard;
+use crate::cluster::plan::ShardKey;
+use crate::cluster::record::BranchRecord;
+use crate::damage::ShardCheck;
+use crate::metrics as names;
+use crate::shard::Shard;
+use crate::shard::settled::SCRUB_PAUSES;
+
+/// The number of shards that become dormant in one round, and that one review wakes. The others follow later.
+pub(in crate::cluster) const SHARDS_AT_ONCE: usize = 64;
+
+/// The agent's observations of one attached shard.
+struct Activity {
+    /// The last request for its branch, or the time at which the shard was attached.
+    used_at: Instant,
+    /// The number of changes of its layers.
+    changes: u64,
+    /// The earliest time of the next attempt to make it dormant.
+    next_attempt_at: Instant,
+}
+
+/// The state of one agent.
+#[derive(Default)]
+pub(super) struct Idleness {
+    shards: BTreeMap<ShardKey, Activity>,
+    /// [`Snapshot::active`] of the last round. It is replaced whenever the record of a branch or of a dormant shard changes.
+    active: Arc<BTreeMap<BranchId, BranchRecord>>,
+    reviewed_at: Option<Instant>,
+}
+
+/// The dormant shards of the branches that also have others.
+pub(super) fn dormant_of_active(snapshot: &Snapshot) -> BTreeSet<ShardKey> {
+    let recorded = snapshot.active.keys().flat_map(|branch| snapshot.dormant_records(*branch));
+    recorded.filter(|key| snapshot.dormancy(*key).is_some()).collect()
+}
+
+impl Agent {
+    fn owns(&self, snapshot: &Snapshot, (branch, shard): ShardKey) -> bool {
+        let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
+        record.and_then(|record| record.placement(shard)).is_some_and(|placement| placement.owner == self.identity.id)
+    }
+
+    /// Wakes the branches that requests have asked for since the last round. Returns the directory after that.
+    pub(super) async fn wake_used(&mut self, snapshot: Arc<Snapshot>) -> Result<Arc<Snapshot>, DirectoryError> {
+        let demand = self.host.demand();
+        let used = demand.take_used();
+        for ((branch, _), activity) in &mut self.idleness.shards {
+            if used.contains(branch) {
+                activity.used_at = Instant::now();
+            }
+        }
+        let woken = try_join_all(used.iter().map(|branch| self.directory.wake_branch(&snapshot, *branch))).await;
+        // The requests are still waiting, so the next round tries again.
+        let woken = woken.inspect_err(|_| used.iter().for_each(|branch| demand.note_use(*branch)))?;
+        if woken.contains(&true) { self.directory.load_shared().await } else { Ok(snapshot) }
+    }
+
+    /// Makes requests wait for this server's dormant shards. It must precede their detaching.
+    pub(super) fn hold_requests(&mut self, snapshot: &Snapshot) {
+        if Arc::ptr_eq(&self.idleness.active, &snapshot.active) {
+            return;
+        }
+        self.idleness.active = snapshot.active.clone();
+        let is_own = |key: &ShardKey| self.owns(snapshot, *key);
+        let dormant = snapshot.dormant.keys().copied().filter(|key| snapshot.dormancy(*key).is_some());
+        let own: Vec<ShardKey> = dormant.filter(is_own).collect();
+        metrics::gauge!(names::DORMANT_SHARDS).set(own.len() as f64);
+        self.host.demand().change_detached(|detached| {
+            detached.retain(is_own);
+            detached.extend(own);
+        });
+    }
+
+    /// Lets the requests go on that wait for shards which are attached now.
+    pub(super) fn release_requests(&self) {
+        let attached = self.host.attached();
+        self.host.demand().change_detached(|detached| {
+            for key in attached.keys() {
+                detached.remove(key);
+            }
+        });
+    }
+
+    /// Writes the records of this server's shards that are unused and have no work left. The next round detaches them.
+    pub(super) async fn make_unused_dormant(&mut self, snapshot: &Snapshot) {
+        let now = Instant::now();
+        // The layers must not have changed for this long. A shard's tasks begin their work up to ten seconds after a change.
+        let quiet_for = self.host.config().dormant_after * 2 / 5;
+        let attached = self.host.attached();
+        self.idleness.shards.retain(|key, _| attached.contains_key(key));
+        let mut unused = Vec::new();
+        for key in attached.into_keys() {
+            if !self.owns(snapshot, key) || !snapshot.branches[&key.0].allows_dormancy(key.1) {
+                continue;
+            }
+            let Some(shard) = self.host.shard_without_requests(key.0, key.1) else { continue };
+            let changes = *shard.watch_changes().borrow();
+            let new = Activity { used_at: now, changes, next_attempt_at: now + quiet_for };
+            let activity = self.idleness.shards.entry(key).or_insert(new);
+            if std::mem::replace(&mut activity.changes, changes) != changes {
+                activity.next_attempt_at = now + quiet_for;
+            }
+            let is_unused = now.duration_since(activity.used_at) >= self.host.config().dormant_after;
+            if is_unused && now >= activity.next_attempt_at && unused.len() < SHARDS_AT_ONCE {
+                activity.next_attempt_at = now + quiet_for;
+                unused.push((key, shard));
+            }
+        }
+        // A slow store must not hold up the rounds. A shard that misses this attempt stays attached until the next one.
+        join_all(unused.iter().map(|(key, shard)| timeout(2 * BEAT, self.make_dormant(snapshot, *key, shard)))).await;
+    }
+
+    async fn make_dormant(&self, snapshot: &Snapshot, key: ShardKey, shard: &Shard) {
+        // The flush lets a later attempt succeed.
+        shard.freeze();
+        // Damage is repaired and reported only while its shard is attached.
+        let is_damaged = snapshot.damage.get(&key).is_some_and(|text| !ShardCheck::decode(text).damage.is_empty());
+        let Some(kept) = kept_in(snapshot, key.0).filter(|_| !is_damaged) else { return };
+        let log = self.host.log_of(&shard.config.branch_history);
+        let Some(settled) = shard.settled(&*log, &kept).await else { return };
+        let record = DormantShard { basis: snapshot.basis_of(key, &settled.usage), ..settled };
+        if let Err(error) = self.directory.set_dormant(key, Some(record)).await {
+            tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot detach an unused storage shard; retrying");
+        }
+    }
+
+    /// Wakes the shards of all servers that have work to do, if the last review is old enough. One server does this for the cluster.
+    pub(super) async fn review_dormant(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+        let config = self.host.config();
+        if snapshot.dormant.is_empty()
+            || self.idleness.reviewed_at.is_some_and(|at| at.elapsed() < config.dormant_after)
+        {
+            return Ok(());
+        }
+        let lengths = self.host.log().stream_lengths().await?;
+        // A wrong clock only wakes a shard early or late. A time beyond the longest wait comes from a clock that was ahead.
+        let now = config.clock.now();
+        let latest = now.after(config.scrub_pause.saturating_mul(SCRUB_PAUSES + 1));
+        let waiting = now.trusting_clocks()..=latest.trusting_clocks();
+        let mut with_log = Vec::new();
+        let mut with_work = Vec::new();
+        for (key, record) in snapshot.dormant.iter() {
+            if lengths.get(&key.0).copied().unwrap_or(0) != record.stream_bytes {
+                with_log.push(*key);
+            } else if snapshot.dormancy(*key).is_none()
+                || !waiting.contains(&record.due.trusting_clocks())
+                || record.basis != snapshot.basis_of(*key, &record.usage)
+            {
+                with_work.push((record.due.trusting_clocks(), *key));
+            }
+        }
+        // Unread log comes first, because the log nodes cannot trim it. Then follow the shards that have waited longest.
+        with_work.sort_unstable();
+        with_log.extend(with_work.into_iter().map(|(_, key)| key));
+        with_log.truncate(SHARDS_AT_ONCE);
+        try_join_all(with_log.into_iter().map(|key| self.directory.set_dormant(key, None))).await?;
+        self.idleness.reviewed_at = Some(Instant::now());
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! Dormant shards: those of unused branches, which no server has attached.
+//!
+//! ```text
+//! attached ── no request for some time, and no work left ──► its owner writes the record ──► dormant
+//!    ▲                                                                                          │
+//!    └── any process removes the record ◄── a request, new log, another retention, work is due ─┘
+//! ```
+//!
+//! A dormant shard has no task, no memory and no secondary, and is not taken over when its owner fails. It is as safe as the shard of a
+//! server that is down: its manifest keeps its layers, and its position as a consumer keeps its log. So a wrong record can delay
+//! work, but cannot lose data. The branch `main` is never dormant.
+
+use std::collections::BTreeMap;
+
+use alluvium_logstore::time::WallTime;
+use alluvium_storage::{BranchId, ShardId};
+
+use super::descendants::{kept_in, shards_that_come_from};
+use super::directory::{DORMANT, Directory, DirectoryError, Snapshot};
+use super::plan::ShardKey;
+use super::record::{BranchRecord, MAIN_NAME};
+use crate::shard::usage::ShardUsage;
+
+/// The record of a dormant shard. It says when the shard must wake, and answers the questions of listings, which must not wake it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DormantShard {
+    /// The number of shards of its branch. The record does not apply after a split.
+    pub shards: u32,
+    /// A checksum of the directory's records that decide what the shard may delete.
+    pub basis: u32,
+    /// The length of the branch's own stream, all of which the shard has read.
+    pub stream_bytes: u64,
+    /// The time at which it has history to remove, or layers to check.
+    pub due: WallTime,
+    /// The time of the oldest commit that can be read, in microseconds since 1970 UTC.
+    pub earliest_commit_us: Option<u64>,
+    /// The space that it takes.
+    pub usage: ShardUsage,
+}
+
+impl BranchRecord {
+    /// Whether a shard may be dormant. Deletions and moves need their shards attached.
+    pub(super) fn allows_dormancy(&self, shard: ShardId) -> bool {
+        let stays = self.placement(shard).is_some_and(|placement| placement.moving_to.is_empty());
+        stays && self.name != MAIN_NAME && !self.deleting && !self.hidden
+    }
+}
+
+impl Snapshot {
+    /// The record of a shard if it is dormant.
+    pub fn dormancy(&self, key: ShardKey) -> Option<&DormantShard> {
+        let dormant = self.dormant.get(&key)?;
+        let branch = self.branches.get(&key.0)?;
+        (branch.allows_dormancy(key.1) && branch.layout.shards() == dormant.shards).then_some(dormant)
+    }
+
+    /// The shards of a branch that have a record of dormancy, whether or not it applies.
+    pub fn dormant_records(&self, branch: BranchId) -> impl Iterator<Item = ShardKey> {
+        self.dormant.range((branch, ShardId(0))..=(branch, ShardId(u64::MAX))).map(|(key, _)| *key)
+    }
+
+    /// Computes [`Snapshot::active`].
+    pub(super) fn find_active(&self) -> BTreeMap<BranchId, BranchRecord> {
+        let is_active =
+            |record: &&BranchRecord| record.layout.ids().any(|shard| self.dormancy((record.branch, shard)).is_none());
+        self.branches.values().filter(is_active).map(|record| (record.branch, record.clone())).collect()
+    }
+
+    /// Computes [`DormantShard::basis`] for a shard with this usage.
+    pub(super) fn basis_of(&self, (branch, shard): ShardKey, usage: &ShardUsage) -> u32 {
+        let mut hasher = crc32fast::Hasher::new();
+        let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| hasher.update(&number.to_le_bytes()));
+        if let Some(kept) = kept_in(self, branch) {
+            add(&[kept.retention.bytes, kept.retention.time_us]);
+            kept.leases.iter().for_each(|(lsn, until)| add(&[lsn.0, until.to_unix_us()]));
+        }
+        // Its garbage is kept only for other shards, and can go when they change.
+        if usage.garbage_objects > 0 {
+            for ((heir, part), layers) in shards_that_come_from(self, branch, shard) {
+                add(&[heir.0, part.0, layers.unwrap_or(u64::MAX)]);
+            }
+        }
+        hasher.finalize()
+    }
+}
+
+impl Directory {
+    /// Writes the record of a dormant shard, or with `None` wakes the shard.
+    pub(super) async fn set_dormant(
+        &self,
+        (branch, shard): ShardKey,
+        record: Option<DormantShard>,
+    ) -> Result<(), DirectoryError> {
+        let key = format!("{DORMANT}{branch}/{shard}");
+        self.change(&key, &|bytes| DormantShard::decode(bytes), &DormantShard::encode, &|_| Ok(record)).await
+    }
+
+    /// Wakes the shards of a branch that are dormant in `snapshot`. Returns whether there were any.
+    pub(super) async fn wake_branch(&self, snapshot: &Snapshot, branch: BranchId) -> Result<bool, DirectoryError> {
+        let removals: Vec<_> = snapshot.dormant_records(branch).map(|key| self.set_dormant(key, None)).collect();
+        Ok(!futures::future::try_join_all(removals).await?.is_empty())
+    }
+}

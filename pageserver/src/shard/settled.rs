@@ -1,0 +1,97 @@
+//! The check that a shard has no work left, and the time at which it will have some. Only such a shard becomes dormant.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use alluvium_logstore::client::LogClient;
+use alluvium_logstore::time::WallTime;
+use alluvium_storage::Lsn;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::manifest::Manifest;
+
+use super::Shard;
+use crate::cluster::descendants::Kept;
+use crate::cluster::dormancy::DormantShard;
+use crate::compaction::has_expired_history;
+use crate::damage::ScrubPosition;
+use crate::tasks;
+
+/// A dormant shard is checked for damage once in the time of so many checks of an attached one.
+pub(crate) const SCRUB_PAUSES: u32 = 30;
+
+impl Shard {
+    /// The record with which the shard can become dormant, without its basis. `None` if the shard has work left, or if that is unknown.
+    /// `log` counts in the LSNs of the branch.
+    pub async fn settled(&self, log: &dyn LogClient, kept: &Kept) -> Option<DormantShard> {
+        let is_failing = self.is_lost() || self.is_stranded() || self.store_fails();
+        let is_rewriting = !self.in_use.lock().readers.is_empty();
+        let is_scrubbing = !matches!(self.findings.scrub_position(), Some(ScrubPosition::Wait(_)));
+        if is_failing || is_rewriting || is_scrubbing || !self.horizon_told() {
+            return None;
+        }
+        let manifest = self.manifest().await;
+        let is_expiring = self.cutoff() > self.expired_until() && has_expired_history(&manifest, self.cutoff());
+        if manifest.durable_lsn < self.ingested() || is_expiring || self.has_garbage_to_delete(&manifest) {
+            return None;
+        }
+        let end = log.status(self.config.branch).await.ok()?.durable_lsn;
+        // The log of a primary that has failed may end within a batch, which no layer can hold.
+        let received = Lsn(self.received.load(Ordering::Relaxed)).max(manifest.durable_lsn);
+        if received < end || manifest.durable_lsn < self.ingested() {
+            return None;
+        }
+        // The report after the last flush may have failed, and no further flush would repeat it.
+        tasks::try_report(self, log, manifest.durable_lsn).await.ok()?;
+        let begin = self.config.branch_history.ancestors().last().map_or(Lsn::ZERO, |(_, begin)| *begin);
+        let oldest = self.commit_at(Moment::Lsn(manifest.horizon)).await.ok()?;
+        let until_scrub = self.config.scrub_pause.saturating_mul(SCRUB_PAUSES);
+        let until_due = self.until_expiry(&manifest, begin, kept).await?.min(until_scrub);
+        Some(DormantShard {
+            shards: self.config.layout.shards(),
+            basis: 0,
+            stream_bytes: end.0.saturating_sub(begin.0),
+            due: self.config.clock.now().after(until_due),
+            earliest_commit_us: oldest.at.or(oldest.next).map(|commit| commit.time_us),
+            usage: self.measure().await,
+        })
+    }
+
+    fn has_garbage_to_delete(&self, manifest: &Manifest) -> bool {
+        if manifest.garbage.is_empty() {
+            return false;
+        }
+        let descendants = self.config.descendants.as_ref();
+        let named =
+            descendants.and_then(|descendants| descendants.named_of_late(self.config.branch, self.config.shard));
+        named.is_none_or(|named| manifest.garbage.iter().any(|name| !named.contains(name)))
+    }
+
+    /// The time until a pass of the expiry has something to remove. `begin` is the LSN at which the branch leaves its parent.
+    /// A wrong clock makes the shard wake early or late. The pass itself decides by two clocks.
+    async fn until_expiry(&self, manifest: &Manifest, begin: Lsn, kept: &Kept) -> Option<Duration> {
+        if self.expired_until() == manifest.durable_lsn || !has_expired_history(manifest, manifest.durable_lsn) {
+            return Some(Duration::MAX);
+        }
+        // A branch that was never written has one pass, when its last commit leaves the window.
+        let first_removed = match manifest.durable_lsn <= begin {
+            true => self.commit_at(Moment::Lsn(manifest.durable_lsn)).await.ok()?.at,
+            false => self.commit_at(Moment::Lsn(self.cutoff())).await.ok()?.next,
+        };
+        let step = Duration::from_micros(kept.retention.step_us());
+        let committed = WallTime::from_unix_us(first_removed.map_or(0, |commit| commit.time_us));
+        let due = committed.after(Duration::from_micros(kept.retention.time_us)).after(step);
+        let left_us = due.to_unix_us().checked_sub(self.config.clock.now().to_unix_us());
+        // History that is older has been kept for a lease or for its distance in the log. It is looked at again in each step.
+        Some(left_us.map_or(step, Duration::from_micros))
+    }
+
+    /// The cutoff of this owner's last complete pass of the expiry. Nothing is left at or below it.
+    pub fn expired_until(&self) -> Lsn {
+        Lsn(self.expired_until.load(Ordering::Relaxed))
+    }
+
+    /// Records a complete pass.
+    pub fn set_expired_until(&self, cutoff: Lsn) {
+        self.expired_until.store(cutoff.0, Ordering::Relaxed);
+    }
+}
