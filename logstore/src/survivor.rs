@@ -57,8 +57,8 @@ impl Survivor {
 
     /// Two states: after the entries that are known to be committed, which those up to `committed_index` are, and after all.
     ///
-    /// The entries between them may have been acknowledged, or another leader may have replaced them. The second state has only
-    /// their appends and epochs.
+    /// The entries between them may have been acknowledged, or another leader may have replaced them. The second state has
+    /// their effects, except that it drops no stream. The caller must keep their changes of the metadata from destroying data.
     pub fn states(&self, committed_index: u64) -> Result<(LogState, LogState), StoreError> {
         let Recovered { checkpoint, tail, terms, hard_state, .. } = &self.recovered;
         let committed_index = committed_index.max(hard_state.commit);
@@ -78,9 +78,7 @@ impl Survivor {
                 }
                 _ => None,
             };
-            let counts = |command: &Command| {
-                is_committed || matches!(command, Command::Append { .. } | Command::AcquireEpoch { .. })
-            };
+            let counts = |command: &Command| is_committed || !matches!(command, Command::DropBranch { .. });
             // A command that the state machine refuses is part of the log all the same.
             let _ = machine.apply(entry.index, command.filter(counts).as_ref());
         }

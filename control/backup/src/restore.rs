@@ -21,7 +21,7 @@ use crate::copy::{COPIES, Expected, Progress, SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
 use crate::image::{Image, begin_of, key_of};
 use crate::install::{Renewal, install, superseded};
-use crate::log_source::LogSource;
+use crate::log_source::{LogSource, surviving_states};
 use crate::memory_metadata::MemoryMetadata;
 use crate::region::handover;
 use crate::verify::verify_suspects;
@@ -335,7 +335,7 @@ fn is_made_of(prepared: &RecoveryPoint, image: &Image) -> bool {
 
 /// Refuses a surviving log that a completed restore does not cover: it may be the only copy of its commits.
 async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<(), BackupError> {
-    let (committed, state) = survivor.states(0)?;
+    let (committed, state) = surviving_states(survivor, 0).await?;
     if let Some(found) = state.metadata.get(LINEAGE_KEY) {
         let own = Lineage::decode(found.bytes.clone());
         let own = own

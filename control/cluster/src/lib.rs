@@ -50,6 +50,7 @@ mod tier_client;
 pub mod write_stop;
 
 pub use branches::expiry::{Expiry, cancel_expiries};
+pub use branches::in_doubt::keep_data_in_doubt;
 pub use branches::leases::Lease;
 pub use branches::restore_points::RestorePoint;
 pub use branches::restored::hold_restored_history;

@@ -22,7 +22,7 @@ use crate::instances::operation::{Refusal, RefusalKind};
 use crate::metadata::{change, decode};
 use crate::storage::{Storage, live};
 
-const DELETED_POINTS: &str = "branches/deleted/";
+pub(super) const DELETED_POINTS: &str = "branches/deleted/";
 
 /// The kinds of things that can be brought back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

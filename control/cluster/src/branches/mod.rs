@@ -2,6 +2,7 @@
 
 pub mod deleted;
 pub(crate) mod expiry;
+pub(crate) mod in_doubt;
 pub(crate) mod leases;
 pub mod policy;
 pub mod replication_slots;

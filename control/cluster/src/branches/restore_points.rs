@@ -15,7 +15,7 @@ use crate::instances::operation::{Refusal, RefusalKind};
 use crate::metadata::{change, decode, encode};
 use crate::storage::{Storage, live};
 
-const POINTS: &str = "branches/points/";
+pub(super) const POINTS: &str = "branches/points/";
 /// Beginning of the name of a restore point's lease.
 pub(crate) const LEASE_PREFIX: &str = "point:";
 /// As in PostgreSQL.
@@ -47,7 +47,7 @@ impl RestorePoint {
     }
 
     /// The name of its lease. It has the LSN in it, because a deleted point keeps its lease and gives up its name.
-    fn lease_name(&self) -> String {
+    pub(super) fn lease_name(&self) -> String {
         format!("{LEASE_PREFIX}{}:{}", self.name, self.lsn)
     }
 

@@ -1,14 +1,18 @@
 //! The log that a restore continues: an archive, the files of a surviving node, or both.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_logstore::archive::{
-    ArchivedRange, LINEAGE_KEY, Lineage, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece,
+    ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece,
 };
 use alluvium_logstore::client::LogChunk;
 use alluvium_logstore::survivor::Survivor;
 use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
@@ -55,7 +59,7 @@ impl LogSource {
         survivor: &Arc<Survivor>,
     ) -> Result<LogSource, BackupError> {
         let committed_index = archived.as_ref().map_or(0, |point| point.state.index);
-        let (committed, mut state) = survivor.states(committed_index)?;
+        let (committed, mut state) = surviving_states(survivor, committed_index).await?;
         let snapshot = MemoryMetadata::of(state.clone()).1.load().await?;
         if let Some(point) = &archived {
             if MemoryMetadata::of(point.state.clone()).1.load().await?.store != snapshot.store {
@@ -92,6 +96,36 @@ impl LogSource {
     pub(crate) fn read(&self, stream: BranchId, from: Lsn, end: Lsn) -> Reader<'_> {
         Reader { source: self, stream, position: from, end, next_piece: None }
     }
+}
+
+/// Two states of a surviving log: the one that is known to be committed, and the one that a restore continues.
+pub(crate) async fn surviving_states(
+    survivor: &Survivor,
+    committed_index: u64,
+) -> Result<(LogState, LogState), BackupError> {
+    let (committed, all) = survivor.states(committed_index)?;
+    let kept = resolve_doubts(&committed, all).await?;
+    Ok((committed, kept))
+}
+
+/// The state `all`, changed so that it is safe whether or not the entries after `committed` were committed.
+async fn resolve_doubts(committed: &LogState, all: LogState) -> Result<LogState, BackupError> {
+    let before = MemoryMetadata::of(committed.clone()).1.load().await?;
+    let (metadata, directory) = MemoryMetadata::of(all.clone());
+    alluvium_cluster::keep_data_in_doubt(&*metadata, &directory, &before).await.map_err(|error| {
+        BackupError::Damaged(format!("cannot read the cluster metadata of the surviving log node: {error}"))
+    })?;
+    let branches = directory.load().await?.branches;
+    for record in branches.values().filter(|record| !before.branches.contains_key(&record.branch) && !record.spliced) {
+        // A deposed leader can get the record of a branch that begins in its successor's log. That entry was never committed.
+        if let Some((parent, branch_lsn)) = record.parent
+            && branches.get(&parent).is_some_and(|found| all.end(parent).advance(begin_of(found).0) < branch_lsn)
+        {
+            let withdrawn = BranchRecord { deleting: true, swept: true, ..record.clone() };
+            directory.change_branch(record.branch, &|_| Ok(Some(withdrawn.clone()))).await?;
+        }
+    }
+    Ok(metadata.state())
 }
 
 /// The last position up to `committed` at which a group begins with a new batch. A page server cannot begin to read within one.
