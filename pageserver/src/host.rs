@@ -25,6 +25,7 @@ use crate::server::{PageServer, StartError};
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::error::{OwnerError, of_timeline};
 use crate::shard::secondary::Secondaries;
+use crate::shard::stand_in::StandIns;
 use crate::shard::usage::ShardUsage;
 use crate::tasks::consumer_name;
 
@@ -49,6 +50,7 @@ pub struct PageHost {
     log: Arc<dyn LogClient>,
     shards: RwLock<BTreeMap<(BranchId, ShardId), Served>>,
     secondaries: Secondaries,
+    stand_ins: StandIns,
     /// The errors of the shards that the agent's last round could not attach.
     attach_failures: RwLock<BTreeMap<(BranchId, ShardId), String>>,
 }
@@ -66,6 +68,7 @@ impl PageHost {
             log,
             shards: RwLock::default(),
             secondaries: Secondaries::default(),
+            stand_ins: StandIns::default(),
             attach_failures: RwLock::default(),
         }
     }
@@ -152,6 +155,15 @@ impl PageHost {
         &self.secondaries
     }
 
+    pub(crate) fn stand_ins(&self) -> &StandIns {
+        &self.stand_ins
+    }
+
+    /// The server of a shard that is attached here, unless it is known to have lost the shard.
+    pub(crate) fn owner(&self, (branch, shard): (BranchId, ShardId)) -> Option<Arc<PageServer>> {
+        self.served(branch, shard).map(|served| served.server).filter(|server| !server.is_lost())
+    }
+
     /// The copies that answer reads of a branch. A secondary does until a shard that was taken over here has caught up with it.
     fn readable(&self, branch: BranchId) -> BTreeMap<ShardId, (ShardLayout, Arc<dyn PageClient>)> {
         let mut copies = BTreeMap::new();
@@ -162,7 +174,9 @@ impl PageHost {
             let is_behind = |Served { server, .. }: Served| {
                 server.config().layout == secondary.layout() && server.ingested() < secondary.ingested()
             };
-            if self.served(branch, shard).is_none_or(is_behind) {
+            let stand_in = self.stand_ins.get((branch, shard));
+            let is_overtaken = stand_in.is_some_and(|stand_in| stand_in.is_ahead_of(secondary.ingested()));
+            if !is_overtaken && self.served(branch, shard).is_none_or(is_behind) {
                 copies.insert(shard, (secondary.layout(), secondary.client()));
             }
         }
@@ -308,6 +322,7 @@ impl PageHost {
     /// Stops serving all shards, as [`PageHost::detach`] does.
     pub async fn shutdown(&self) {
         self.secondaries.clear();
+        self.stand_ins.clear();
         let keys: Vec<_> = self.shards.read().keys().copied().collect();
         join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard, true))).await;
     }
@@ -317,9 +332,17 @@ impl PageHost {
         self.shards.read().values().flat_map(|served| served.server.problems()).collect()
     }
 
+    /// The servers of a branch's shards. A stand-in takes the place of one that is not attached, or has not caught up with it.
     fn of_branch(&self, branch: BranchId) -> Vec<Served> {
         let range = (branch, ShardId(0))..=(branch, ShardId(u64::MAX));
-        self.shards.read().range(range).map(|(_, served)| served.clone()).collect()
+        let mut all: Vec<Served> = self.shards.read().range(range).map(|(_, served)| served.clone()).collect();
+        for (shard, stand_in) in self.stand_ins.of_branch(branch) {
+            if self.served(branch, shard).is_none_or(|served| stand_in.is_ahead_of(served.server.ingested())) {
+                all.retain(|served| served.server.config().shard != shard);
+                all.push(Served { client: stand_in.server.client(), server: stand_in.server.clone() });
+            }
+        }
+        all
     }
 
     fn served(&self, branch: BranchId, shard: ShardId) -> Option<Served> {
@@ -414,8 +437,9 @@ impl PageClient for PageHost {
     }
 
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
-        match self.served(branch, shard).filter(|served| !served.server.is_lost()) {
-            Some(served) => served.server.probe().await,
+        let stand_in = || self.stand_ins.get((branch, shard)).filter(|stand_in| stand_in.is_ready());
+        match self.owner((branch, shard)).or_else(|| Some(stand_in()?.server.clone())) {
+            Some(server) => server.probe().await,
             None => Err(match self.attach_failures.read().get(&(branch, shard)) {
                 Some(reason) => PageError::Unavailable { reason: reason.clone() },
                 None => PageError::NotServed { branch, shard },

@@ -44,6 +44,8 @@
 //! - Damage stops no work. A block without an intact copy becomes a *hole*, a range of pages and LSNs that rewrites
 //!   preserve (`storage/src/layer/hole.rs`). A page in a hole is not served until a later record initializes it.
 //! - A secondary writes nothing to the object store and does not hold back trimming. Either copy may answer any read.
+//! - A server claims a shard only when it serves it already (`pageserver/src/cluster/agent/takeover.rs`). While the object store is away,
+//!   a *stand-in* serves a shard from local disk and the log. It writes to neither the store nor the log (`pageserver/src/shard/stand_in.rs`).
 //! - A regional standby's shards are secondaries whose manifests come from backups (`pageserver/src/shard/backup_pages.rs`).
 
 // Tests may read clocks, sleep and draw at random.

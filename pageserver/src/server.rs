@@ -78,6 +78,7 @@ impl PageServer {
                 tokio::spawn(tasks::merge_times(shard.clone())),
                 tokio::spawn(tasks::tell_inherited(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
+                tokio::spawn(tasks::copy_manifests(shard.clone())),
                 tokio::spawn(tasks::delete_garbage(shard.clone(), log.clone())),
                 tokio::spawn(tasks::expire(shard.clone())),
                 tokio::spawn(tasks::repair_when_due(shard.clone())),
@@ -88,6 +89,18 @@ impl PageServer {
             let ingest = tokio::spawn(tasks::ingest(shard.clone(), log));
             Ok(PageServer { shard, ingest: Mutex::new(Some(ingest)), others: Mutex::new(others) })
         })
+    }
+
+    /// Serves a shard that it does not own. It only reads the log and spills its buffers.
+    pub(crate) fn read_only(shard: Shard, log: Arc<dyn LogClient>) -> PageServer {
+        let shard = Arc::new(shard);
+        let others = vec![tokio::spawn(tasks::spill(shard.clone()))];
+        let ingest = tokio::spawn(tasks::ingest(shard.clone(), log));
+        PageServer { shard, ingest: Mutex::new(Some(ingest)), others: Mutex::new(others) }
+    }
+
+    pub(crate) fn shard(&self) -> &Shard {
+        &self.shard
     }
 
     /// A client in the same process.
@@ -240,6 +253,10 @@ impl PageServer {
             if let Err(error) = task.await {
                 tracing::error!(branch = %self.shard.config.branch, %error, "a task of the page server failed");
             }
+        }
+        // The last flush comes after the task that copies manifests has ended.
+        if let Some(local) = &self.shard.local_manifests {
+            local.save(self.shard.shown_manifest()).await;
         }
     }
 }

@@ -4,7 +4,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use alluvium_storage::object::{Bucket, ObjectStore, S3Credentials, S3Options, create_bucket, is_bucket_url};
+use alluvium_pageserver::cluster::agent::StoreCheck;
+use alluvium_storage::object::{
+    Bucket, ObjectStore, ProbeError, S3Credentials, S3Options, create_bucket, is_bucket_url,
+};
 use clap::Args;
 
 use crate::options::encryption::EncryptionArguments;
@@ -12,6 +15,24 @@ use crate::process::shell;
 
 /// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
 const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
+
+/// A store that has not passed its check by then is taken to be away, and the process starts without it.
+const CHECKED_WITHIN: Duration = Duration::from_secs(2);
+/// The pause between two checks of a store that is away.
+const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// The failure of a store's check.
+struct Unusable {
+    reason: String,
+    /// The store has not answered, so a later check may pass.
+    is_transient: bool,
+}
+
+impl From<String> for Unusable {
+    fn from(reason: String) -> Unusable {
+        Unusable { reason, is_transient: false }
+    }
+}
 
 /// Where the object store is.
 #[derive(Args)]
@@ -50,6 +71,17 @@ impl StoreArguments {
     pub async fn open(&self) -> Result<ObjectStore, String> {
         self.s3.open_checked(&self.store).await
     }
+
+    /// Opens a store that may be away, and returns the rest of its check. The store must not be used before that has passed.
+    pub async fn open_through_outage(&self) -> Result<(ObjectStore, StoreCheck), String> {
+        let store = self.s3.open(&self.store)?;
+        let mut check: StoreCheck = Box::pin(self.s3.clone().check_when_reachable(self.store.clone(), store.clone()));
+        if let Ok(outcome) = tokio::time::timeout(CHECKED_WITHIN, &mut check).await {
+            outcome?;
+            check = Box::pin(std::future::ready(Ok(())));
+        }
+        Ok((store, check))
+    }
 }
 
 /// Below which conditional PUT is to be tried out, for a store where that must be done.
@@ -85,7 +117,7 @@ impl S3Arguments {
     /// Opens a store that is to be written. It is refused unless the key is right and, in a bucket, conditional PUT is honoured.
     pub async fn open_checked(&self, url: &str) -> Result<ObjectStore, String> {
         let store = self.open(url)?;
-        self.check(url, &store).await.map(|()| store)
+        self.check(url, &store).await.map(|()| store).map_err(|unusable| unusable.reason)
     }
 
     /// The same check for a process that must start while the store is away. A failure is a warning.
@@ -93,31 +125,49 @@ impl S3Arguments {
         let (s3, url) = (self.clone(), url.to_owned());
         tokio::spawn(async move {
             for _ in 0..CHECKS.0 {
-                let Err(error) = s3.check(&url, &store).await else { return };
-                tracing::warn!("{error}");
+                let Err(Unusable { reason, .. }) = s3.check(&url, &store).await else { return };
+                tracing::warn!("{reason}");
                 tokio::time::sleep(CHECKS.1).await;
             }
         });
     }
 
-    async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), String> {
-        let Some(key) = probe_key(url) else { return store.check_key().await.map_err(|error| error.to_string()) };
-        let lacks_bucket = |error: &str| error.contains("NoSuchBucket") || error.contains("ContainerNotFound");
-        let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
+    /// Repeats the check until the store answers.
+    async fn check_when_reachable(self, url: String, store: ObjectStore) -> Result<(), String> {
+        loop {
+            match self.check(&url, &store).await {
+                Err(Unusable { reason, is_transient: true }) => {
+                    tracing::warn!(error = %reason, "waiting for the object store")
+                }
+                outcome => return outcome.map_err(|unusable| unusable.reason),
+            }
+            tokio::time::sleep(CHECK_AGAIN_AFTER).await;
+        }
+    }
+
+    async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), Unusable> {
+        let Some(key) = probe_key(url) else {
+            let checked = store.check_key().await;
+            return checked.map_err(|error| Unusable { reason: error.to_string(), is_transient: error.is_transient() });
+        };
+        let lacks_bucket = |error: &ProbeError| {
+            ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| error.to_string().contains(code))
+        };
+        let mut outcome = store.probe(&key).await;
         // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
-        if url.starts_with("s3://")
-            && self.store_endpoint.is_some()
-            && outcome.as_ref().is_err_and(|error| lacks_bucket(error))
-        {
+        if url.starts_with("s3://") && self.store_endpoint.is_some() && outcome.as_ref().is_err_and(lacks_bucket) {
             create_bucket(url, &self.options()?)
                 .await
                 .map_err(|error| format!("the bucket of {url} does not exist, and cannot be created: {error}"))?;
             tracing::info!("created the bucket of {url}");
-            outcome = store.probe(&key).await.map_err(|error| error.to_string());
+            outcome = store.probe(&key).await;
         }
         outcome.map_err(|error| match lacks_bucket(&error) {
-            true => format!("the bucket of {url} does not exist: create it first"),
-            false => format!("the object store {url} cannot be used: {error}"),
+            true => format!("the bucket of {url} does not exist: create it first").into(),
+            false => Unusable {
+                reason: format!("the object store {url} cannot be used: {error}"),
+                is_transient: matches!(&error, ProbeError::Object(error) if error.is_transient()),
+            },
         })
     }
 

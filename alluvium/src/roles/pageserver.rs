@@ -150,7 +150,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
     cluster.renew_certificates()?;
     let log = cluster.log_of_page_server()?;
-    let store = arguments.store.open().await?;
+    let (store, store_check) = arguments.store.open_through_outage().await?;
     let directory = DataDirectory::open(&arguments.data_dir)?;
     let directory_of_servers = Directory::new(log.clone());
     let descendants = RegisteredDescendants::new(directory_of_servers.clone(), store.clone());
@@ -185,6 +185,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     arguments.store.s3.encryption.publish(log.clone(), log.clone(), processes::PAGES, &identity.id)?;
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
+        .after_store_check(store_check)
         .publishing_refusals_to(Directory::new(cluster.log()?));
     if !arguments.zone.name().is_empty() {
         agent = agent.in_zone(arguments.zone.name(), !arguments.no_secondaries);

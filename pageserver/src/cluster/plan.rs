@@ -13,7 +13,7 @@ pub type ShardKey = (BranchId, ShardId);
 /// Something to be done by the server that decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Become the owner of a shard that no live server has.
+    /// Attach a shard that no live server has, and then become its owner.
     Claim(ShardKey),
     /// Begin to serve a shard that is ours, or is to be.
     Attach(ShardKey),

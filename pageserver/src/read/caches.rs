@@ -1,5 +1,7 @@
 //! Resources that the shards of one process share: caches of pages and layers, admission control, and time for compaction.
 
+use std::sync::Arc;
+
 use alluvium_storage::layer::{DiskCache, LayerCache};
 use alluvium_storage::object::ObjectStore;
 
@@ -9,6 +11,7 @@ use crate::config::PageServerConfig;
 use crate::ingest::spill::SpillSpace;
 use crate::ingest::stream_lengths::SharedLengths;
 use crate::read::page_cache::PageCache;
+use crate::shard::local_manifests::LocalManifests;
 
 /// Caches, each below its own limit, and admission control. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -16,6 +19,7 @@ pub struct Caches {
     pub(crate) pages: PageCache,
     pub(crate) layers: LayerCache,
     pub(crate) disk: Option<DiskCache>,
+    pub(crate) manifests: Option<Arc<LocalManifests>>,
     pub(crate) spill: Option<SpillSpace>,
     pub(crate) admission: Admission,
     pub(crate) throttle_budget: ThrottleBudget,
@@ -40,6 +44,7 @@ impl Caches {
         Caches {
             pages: PageCache::new(config.page_cache_bytes),
             layers,
+            manifests: disk.as_ref().and_then(|_| LocalManifests::open(config, store)),
             disk,
             spill: SpillSpace::new(config),
             admission: Admission::new(config.admission),

@@ -3,8 +3,10 @@
 pub mod backup_pages;
 pub mod branch_history;
 pub mod error;
+pub(crate) mod local_manifests;
 pub mod owner;
 pub(crate) mod secondary;
+pub(crate) mod stand_in;
 pub mod usage;
 pub(crate) mod version;
 
@@ -74,6 +76,9 @@ pub(crate) struct Shard {
     /// The log no longer has what comes after the layers.
     stranded: AtomicBool,
     role: Role,
+    /// The manifest that readers see.
+    shown: Mutex<Manifest>,
+    pub local_manifests: Option<Arc<local_manifests::LocalManifests>>,
     /// A layer or a stretch of log was missing: a secondary must read the manifest again.
     pub manifest_due: Notify,
     /// Held only to take or replace the `Arc`.
@@ -108,8 +113,7 @@ pub(crate) struct Shard {
 #[derive(Debug)]
 enum Role {
     Owner(Box<ManifestOwner>),
-    /// The owner's manifest as last read.
-    Secondary(Box<Mutex<Manifest>>),
+    Secondary,
 }
 
 impl Shard {
@@ -129,7 +133,7 @@ impl Shard {
 
     /// A secondary of a shard that has this manifest.
     pub fn follow(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: Manifest) -> Shard {
-        Shard::new(config, caches, store, &manifest, Role::Secondary(Box::new(Mutex::new(manifest.clone()))))
+        Shard::new(config, caches, store, &manifest, Role::Secondary)
     }
 
     fn new(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: &Manifest, role: Role) -> Shard {
@@ -142,7 +146,7 @@ impl Shard {
             metrics::Label::new("branch", config.branch.to_string()),
             metrics::Label::new("shard", config.shard.to_string()),
         ];
-        if let Role::Secondary(_) = role {
+        if let Role::Secondary = role {
             labels.push(metrics::Label::new("role", "secondary"));
         }
         Shard {
@@ -168,6 +172,8 @@ impl Shard {
             log_wanted: AtomicBool::new(false),
             stranded: AtomicBool::new(false),
             role,
+            shown: Mutex::new(manifest.clone()),
+            local_manifests: caches.manifests.clone(),
             manifest_due: Notify::new(),
             view: RwLock::new(Arc::new(ShardVersion::new(manifest))),
             ingested: watch::Sender::new(manifest.durable_lsn),
@@ -205,8 +211,8 @@ impl Shard {
     }
 
     fn note_owners_manifest(&self, manifest: Manifest) {
-        let Role::Secondary(known) = &self.role else { unreachable!("an owner's manifest changes by its own updates") };
-        *known.lock() = manifest;
+        assert!(self.is_secondary(), "an owner's manifest changes by its own updates");
+        *self.shown.lock() = manifest;
         self.announce_change();
     }
 
@@ -433,7 +439,7 @@ impl Shard {
 
     /// Whether it is a read-only copy of another server's shard.
     pub fn is_secondary(&self) -> bool {
-        matches!(self.role, Role::Secondary(_))
+        matches!(self.role, Role::Secondary)
     }
 
     /// Whether the stored manifest is still this server's. False if that is not known.
@@ -555,8 +561,13 @@ impl Shard {
     pub async fn manifest(&self) -> Manifest {
         match &self.role {
             Role::Owner(owner) => owner.manifest().await,
-            Role::Secondary(known) => known.lock().clone(),
+            Role::Secondary => self.shown_manifest(),
         }
+    }
+
+    /// The manifest that readers see. Unlike [`Shard::manifest`], it does not wait for a change in progress.
+    pub fn shown_manifest(&self) -> Manifest {
+        self.shown.lock().clone()
     }
 
     /// Changes the manifest, then shows the change to readers. An error means that the shard is lost.
@@ -574,6 +585,7 @@ impl Shard {
         };
         let mut ends = false;
         let show = |manifest: &Manifest| {
+            *self.shown.lock() = manifest.clone();
             // Before the lock is taken: after new images this takes time.
             let layers = self.view().layers().updated(manifest);
             let mut view = self.view.write();

@@ -71,6 +71,7 @@ impl Secondary {
         let mut running = JoinSet::new();
         running.spawn(follow(shard.clone(), log));
         running.spawn(tasks::copy_all(shard.clone()));
+        running.spawn(tasks::copy_manifests(shard.clone()));
         Ok(Some(Secondary { shard, _tasks: running }))
     }
 

@@ -70,6 +70,17 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
     }
 }
 
+/// Copies the manifest after its changes. The copy has all layers in it, so a large shard makes one only after several changes.
+pub(crate) async fn copy_manifests(shard: Arc<Shard>) {
+    let Some(local) = &shard.local_manifests else { return };
+    let mut changes = shard.watch_changes();
+    while !shard.stopping() && !shard.is_lost() {
+        let seen = *changes.borrow_and_update();
+        local.save(shard.shown_manifest()).await;
+        next_review(&shard, &mut changes, seen).await;
+    }
+}
+
 /// Removes the layers of appended pages that the newest state does not need, or that were first seen less than [`SETTLE`] ago.
 /// Returns the number of the latter. `first_seen` has the times.
 fn leave_out_loads(

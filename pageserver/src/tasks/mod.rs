@@ -28,7 +28,7 @@ pub(crate) use flush::{consumer_name, flush, report};
 pub(crate) use garbage::delete_garbage;
 pub(crate) use ingest::ingest;
 pub(crate) use inherited::tell_inherited;
-pub(crate) use local_copies::copy_all;
+pub(crate) use local_copies::{copy_all, copy_manifests};
 pub(crate) use merge_times::merge_times;
 pub(crate) use repair::{repair, repair_when_due};
 pub(crate) use scrub::scrub_again_and_again;

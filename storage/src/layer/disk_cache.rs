@@ -166,6 +166,11 @@ impl DiskCache {
         read.ok()
     }
 
+    /// Whether all pieces of an object of `object_bytes` are here. Their files are not read.
+    pub fn has_object(&self, key: &str, object_bytes: u64) -> bool {
+        piece_numbers(&(0..object_bytes)).all(|number| self.pieces.find(&piece_name(key, number), false).is_some())
+    }
+
     /// Whether an object's index is here.
     pub(super) fn has_index(&self, key: &str) -> bool {
         self.indexes.find(&index_name(key), false).is_some()

@@ -14,6 +14,7 @@ pub mod format;
 
 mod cache;
 mod disk_cache;
+mod disk_records;
 mod hole;
 mod page_entries;
 mod reader;
@@ -36,6 +37,7 @@ use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 
 pub use cache::LayerCache;
 pub use disk_cache::DiskCache;
+pub use disk_records::DiskRecords;
 pub use hole::Hole;
 pub use page_entries::{PIECE_BYTES, PageEntries, PageEntriesBuffer};
 pub use reader::{LayerReader, Wanted};

@@ -1,5 +1,5 @@
-//! An object store that fails on purpose, for tests and simulations: requests that are refused, and requests that are
-//! done although their answer gets lost.
+//! An object store that fails on purpose: requests that are refused, and requests that are done although their answer gets lost.
+//! It serves tests, simulations, and readers that must not reach the real store.
 
 use std::fmt;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub struct FaultyStore {
     inner: Arc<dyn ObjectStore>,
     decide: Box<Decide>,
     requests: AtomicU64,
+    /// The text of its refusals.
+    reason: &'static str,
 }
 
 impl fmt::Debug for FaultyStore {
@@ -46,14 +48,19 @@ impl fmt::Display for FaultyStore {
     }
 }
 
-fn outage() -> Error {
-    Error::Generic { store: "FaultyStore", source: "injected fault".into() }
+fn outage(reason: &'static str) -> Error {
+    Error::Generic { store: "object store", source: reason.into() }
 }
 
 impl FaultyStore {
     /// `decide` is given the number of the request, counted from zero.
     pub fn new(inner: Arc<dyn ObjectStore>, decide: impl Fn(u64) -> Fate + Send + Sync + 'static) -> FaultyStore {
-        FaultyStore { inner, decide: Box::new(decide), requests: AtomicU64::new(0) }
+        FaultyStore { inner, decide: Box::new(decide), requests: AtomicU64::new(0), reason: "injected fault" }
+    }
+
+    /// A store that refuses every read and write for `reason`.
+    pub(super) fn refusing(reason: &'static str) -> FaultyStore {
+        FaultyStore { reason, ..FaultyStore::new(Arc::new(object_store::memory::InMemory::new()), |_| Fate::Refused) }
     }
 
     fn fate(&self) -> Fate {
@@ -61,7 +68,7 @@ impl FaultyStore {
     }
 
     fn answer<T>(fate: Fate, outcome: Result<T>) -> Result<T> {
-        if fate == Fate::AnswerLost { Err(outage()) } else { outcome }
+        if fate == Fate::AnswerLost { Err(outage("the answer was lost")) } else { outcome }
     }
 }
 
@@ -69,7 +76,7 @@ impl FaultyStore {
 impl ObjectStore for FaultyStore {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         match self.fate() {
-            Fate::Refused => Err(outage()),
+            Fate::Refused => Err(outage(self.reason)),
             fate => FaultyStore::answer(fate, self.inner.put_opts(location, payload, options).await),
         }
     }
@@ -81,20 +88,20 @@ impl ObjectStore for FaultyStore {
     ) -> Result<Box<dyn MultipartUpload>> {
         match self.fate() {
             Fate::Answered => self.inner.put_multipart_opts(location, options).await,
-            Fate::Refused | Fate::AnswerLost => Err(outage()),
+            Fate::Refused | Fate::AnswerLost => Err(outage(self.reason)),
         }
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         match self.fate() {
             Fate::Answered => self.inner.get_opts(location, options).await,
-            Fate::Refused | Fate::AnswerLost => Err(outage()),
+            Fate::Refused | Fate::AnswerLost => Err(outage(self.reason)),
         }
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
         match self.fate() {
-            Fate::Refused => futures::stream::once(async { Err(outage()) }).boxed(),
+            Fate::Refused => futures::stream::once(std::future::ready(Err(outage(self.reason)))).boxed(),
             fate => self.inner.delete_stream(locations).map(move |done| FaultyStore::answer(fate, done)).boxed(),
         }
     }

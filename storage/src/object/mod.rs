@@ -119,6 +119,15 @@ impl ObjectStore {
         ObjectStore::new(Arc::new(object_store::memory::InMemory::new()), Path::default(), retry)
     }
 
+    /// A store whose reads and writes all fail at once, with a transient error that gives `reason`.
+    pub fn unavailable(reason: &'static str) -> ObjectStore {
+        // It is not counted in the metrics of requests, because it sends none.
+        ObjectStore {
+            inner: Arc::new(faults::FaultyStore::refusing(reason)),
+            ..ObjectStore::memory(RetryPolicy::none())
+        }
+    }
+
     /// [`ObjectStore::open_with`] what the `AWS_*` environment variables say of S3.
     pub fn open(url: &str, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
         ObjectStore::open_with(url, &S3Options::default(), retry)

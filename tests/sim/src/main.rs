@@ -40,6 +40,10 @@ struct Arguments {
     #[arg(long, conflicts_with = "seeds")]
     outage: bool,
 
+    /// No random faults: page servers are paused, restarted and lost while the object store is away, and reads must go on.
+    #[arg(long, conflicts_with_all = ["outage", "failover", "zones", "takeovers", "branch_computes", "restore", "ageing", "histories", "vectors"])]
+    outage_reads: bool,
+
     /// No random faults: a cluster of three zones loses caches, a page server and a zone, and its pauses are measured.
     #[arg(long, conflicts_with_all = ["outage", "failover"])]
     zones: bool,
@@ -96,7 +100,9 @@ fn main() -> ExitCode {
 
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
-    let Arguments { outage, zones, takeovers, branch_computes, restore, ageing, histories, vectors, .. } = *arguments;
+    let Arguments {
+        outage, outage_reads, zones, takeovers, branch_computes, restore, ageing, histories, vectors, ..
+    } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -109,6 +115,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
     // A thread whose hash tables draw from the seed.
     let simulate = move || match outage {
         true => format!("{:?}", alluvium_sim::away_for_an_hour(seed)),
+        false if outage_reads => format!("{:?}", alluvium_sim::read_without_the_store(seed)),
         false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
         false if takeovers => format!("{:?}", alluvium_sim::break_connections(seed)),
         false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
@@ -141,6 +148,7 @@ impl Running {
         let process = Command::new(program)
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
+            .args(arguments.outage_reads.then_some("--outage-reads"))
             .args(arguments.zones.then_some("--zones"))
             .args(arguments.takeovers.then_some("--takeovers"))
             .args(arguments.histories.then_some("--histories"))
@@ -243,6 +251,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "purged",
     ];
     let names: &[&str] = match arguments {
+        Arguments { outage_reads: true, .. } => &["commits", "pages_compared"],
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
         Arguments { takeovers: true, .. } => &["takeover_ms", "wrong_guesses", "commits", "snapshots_checked"],
         Arguments { restore: true, .. } => &of_restores,

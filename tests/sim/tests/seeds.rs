@@ -45,6 +45,13 @@ fn an_hour_without_the_object_store_is_made_good() {
     println!("{report}");
 }
 
+/// The assertions are in `outage_reads.rs`. The second seed has zones.
+#[test]
+fn reads_go_on_through_faults_of_page_servers_while_the_store_is_away() {
+    let (holds, report, failure) = simulate(&["--outage-reads", "--seeds", "2", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failure}");
+}
+
 /// The limits of the pauses are checked in `zones.rs`.
 #[test]
 fn lost_caches_page_servers_and_zones_cause_short_pauses() {

@@ -1,7 +1,9 @@
 //! A server's part in the cluster: it sends heartbeats, reads those of others, and serves the shards assigned to it.
 
 mod alone;
+mod outage;
 mod retire;
+mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,12 +13,14 @@ use alluvium_logstore::client::LogError;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+pub use self::outage::StoreCheck;
 use self::retire::Retirements;
+use self::takeover::Backlog;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
 use super::plan::{PlacementView, ShardKey, Step, steps};
@@ -49,6 +53,9 @@ pub struct Agent {
     /// Branches that are being deleted, and since when that was seen.
     deleting: HashMap<BranchId, Instant>,
     retirements: Retirements,
+    backlog: Backlog,
+    /// See [`Agent::after_store_check`].
+    store_check: parking_lot::Mutex<Option<StoreCheck>>,
     /// Begins the next round early.
     wake: Arc<Notify>,
 }
@@ -117,7 +124,20 @@ impl Agent {
         let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
         let (retirements, wake) = Default::default();
         let refusals = directory.clone();
-        Agent { identity, directory, refusals, host, zoning: None, seen, targets, deleting, retirements, wake }
+        Agent {
+            identity,
+            directory,
+            refusals,
+            host,
+            zoning: None,
+            seen,
+            targets,
+            deleting,
+            retirements,
+            backlog: Backlog::default(),
+            store_check: Default::default(),
+            wake,
+        }
     }
 
     /// Publishes the refusal of a log through another client. One that detects a rollback cannot write to that log.
@@ -177,14 +197,16 @@ impl Agent {
 
     async fn take_part(&mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
         let database = tokio::select! {
-            entered = self.enter(layout) => entered?,
+            entered = self.enter_through_outage(layout) => entered?,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         // Apart from the work: a server that waits for a slow object store lives.
         let beating = beat(self.identity.clone(), self.directory.clone());
         let witnessing = witness(self.directory.clone(), self.host.clone());
         let has_runs = self.host.log().position().is_some();
+        let serving_locally = self.serve_through_outages();
         tokio::select! {
+            never = serving_locally => match never {},
             refused = beating => return Err(refused),
             mismatch = witnessing, if has_runs => return Err(mismatch),
             mismatch = self.work(&database) => return Err(mismatch),
@@ -293,6 +315,7 @@ impl Agent {
                 taken.push(Step::Attach(*key));
             }
         }
+        self.begin_takeovers(&snapshot, &alive, &mut taken);
         self.host.keep_attach_failures(|key| {
             taken.iter().any(|step| matches!(step, Step::Attach(wanted) if *wanted == key))
         });
@@ -301,7 +324,7 @@ impl Agent {
             self.act(&step, &snapshot).await?;
         }
         // Side by side: when a server has died, all its shards are waited for.
-        let outcomes = join_all(taken.iter().map(|step| self.take(step, &snapshot))).await;
+        let outcomes = self.take_all(&taken, &snapshot).await;
         for outcome in outcomes.into_iter().flatten() {
             let (key, target) = outcome?;
             self.targets.insert(key, target);
@@ -314,6 +337,7 @@ impl Agent {
             self.sweep(&snapshot).await?;
             self.retire(&snapshot).await;
         }
+        self.end_takeovers(&snapshot, &taken).await;
         self.split_large(&snapshot).await?;
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
         self.publish_damage(&snapshot).await
@@ -581,27 +605,12 @@ impl Agent {
         if snapshot.is_doomed(key.0) {
             return None;
         }
-        if matches!(step, Step::Claim(_)) {
-            let (me, expected) = (&self.identity.id, record.placement(key.1)?);
-            let claim = |placement: &mut Placement| {
-                if placement == expected {
-                    *placement = Placement { owner: me.clone(), moving_to: String::new() };
-                }
-            };
-            if let Err(error) = self.change(key, claim).await {
-                tracing::warn!(
-                    branch = %key.0, shard = %key.1, %error,
-                    "cannot assign a storage shard to this page server"
-                );
-                return None;
-            }
-            // Whether the claim was first shows in the next round; attaching already saves that time. Two that attach
-            // are two owners, of which the generation makes one.
-        }
         tracing::info!(branch = %key.0, shard = %key.1, "this page server is starting to serve a storage shard");
         let status = self.host.log_of(&branch_history).status(key.0).await;
         let target = status.map_or(Lsn::ZERO, |status| status.durable_lsn);
-        match self.host.attach(&branch_history, key.1, record.layout).await {
+        let attached = self.host.attach(&branch_history, key.1, record.layout).await;
+        self.conclude_take(step, snapshot, attached.as_ref().err().map(|error| &error.source)).await;
+        match attached {
             Ok(()) => Some(Ok((key, target))),
             Err(StartError { source: OwnerError::Log(error @ LogError::RolledBack { .. }), .. }) => Some(Err(error)),
             Err(error) => {

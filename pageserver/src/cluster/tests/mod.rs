@@ -3,6 +3,7 @@
 mod branching;
 mod golden;
 mod leases;
+mod outage;
 mod policy;
 mod servers;
 mod split;

@@ -5,8 +5,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, try_join};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::encryption::ring::{MAX_DATA_KEYS, SealedRing};
 use crate::encryption::{DataKeys, Fingerprint, Key, MasterKeys};
@@ -38,6 +40,8 @@ pub struct KeyRing {
     keys: DataKeys,
     /// The newest state that has been opened. It needs its master key no more.
     opened: Mutex<Option<SealedRing>>,
+    /// The stored form of that state.
+    sealed: watch::Sender<Option<Bytes>>,
     is_writer: AtomicBool,
 }
 
@@ -52,7 +56,15 @@ impl KeyRing {
     /// The ring of `store`, whose `url` errors name. It sends no request.
     pub fn new(store: &ObjectStore, url: &str, masters: MasterKeys) -> KeyRing {
         let (store, keys) = (store.unprotected(), DataKeys::new(Vec::new(), masters.random()));
-        KeyRing { store, url: url.to_owned(), masters, keys, opened: Mutex::default(), is_writer: false.into() }
+        KeyRing {
+            store,
+            url: url.to_owned(),
+            masters,
+            keys,
+            opened: Mutex::default(),
+            sealed: watch::Sender::new(None),
+            is_writer: false.into(),
+        }
     }
 
     /// Its data keys: none until it has been read.
@@ -63,6 +75,18 @@ impl KeyRing {
     /// The newest state that has been read.
     pub fn status(&self) -> Option<RingStatus> {
         self.opened.lock().as_ref().map(|ring| RingStatus { master: ring.master, data_key: ring.count })
+    }
+
+    /// Follows the stored form of the newest state that has been read. A master key seals it, so a copy may be kept on any disk.
+    pub fn watch_sealed(&self) -> watch::Receiver<Option<Bytes>> {
+        self.sealed.subscribe()
+    }
+
+    /// Takes the keys of such a copy, for reading local files while the store is away. It sends no request. [`KeyRing::check`] must
+    /// pass before the store is written: it refuses a store that has another ring, or none.
+    pub async fn open_copy(&self, sealed: &Bytes) -> Result<(), ObjectError> {
+        let ring = SealedRing::decode(sealed).map_err(|reason| self.refusal(reason))?;
+        self.open(&ring.ok_or_else(|| self.refusal("the local copy of its key ring is damaged"))?).await.map(drop)
     }
 
     fn refusal(&self, reason: impl Into<String>) -> ObjectError {
@@ -101,6 +125,7 @@ impl KeyRing {
         let mut opened = self.opened.lock();
         if opened.as_ref().is_none_or(|known| known.count < ring.count) {
             *opened = Some(ring.clone());
+            self.sealed.send_replace(Some(ring.bytes.clone()));
         }
         Ok(keys)
     }

@@ -28,7 +28,7 @@ mod computes;
 mod faults;
 mod lists;
 mod nodes;
-mod readers;
+pub mod readers;
 pub mod servers;
 mod sessions;
 

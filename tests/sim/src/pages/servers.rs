@@ -49,6 +49,11 @@ impl Plane {
         tokio::spawn(supervise(self.clone(), id));
     }
 
+    /// Makes a running server stop in good order. It is started again afterwards.
+    pub fn stop_server(&self, id: u64) {
+        self.servers.lock()[&id].stop.send_replace(true);
+    }
+
     fn config(
         &self,
         process: &Arc<Process>,

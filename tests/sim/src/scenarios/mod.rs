@@ -4,6 +4,7 @@ pub(crate) mod ageing;
 pub(crate) mod histories;
 pub(crate) mod latency;
 pub(crate) mod outage;
+pub(crate) mod outage_reads;
 pub(crate) mod pauses;
 pub(crate) mod restore;
 pub(crate) mod takeovers;
