@@ -83,11 +83,12 @@ impl Agent {
         });
     }
 
-    /// Lets the requests go on that wait for shards which are attached now.
+    /// Lets the requests go on that wait for shards which are attached now, or have a stand-in.
     pub(super) fn release_requests(&self) {
         let attached = self.host.attached();
+        let stand_ins = self.host.stand_ins().all();
         self.host.demand().change_detached(|detached| {
-            for key in attached.keys() {
+            for key in attached.keys().chain(stand_ins.keys()) {
                 detached.remove(key);
             }
         });

@@ -2,7 +2,9 @@
 
 mod alone;
 pub(super) mod idle;
+mod outage;
 mod retire;
+mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,7 +21,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::idle::{Idleness, dormant_of_active};
+pub use self::outage::StoreCheck;
 use self::retire::Retirements;
+use self::takeover::Backlog;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
 use super::plan::{PlacementView, ShardKey, Step, steps};
@@ -57,6 +61,9 @@ pub struct Agent {
     split_checked: Arc<BTreeMap<BranchId, BranchRecord>>,
     /// [`Snapshot::damage`] and the number of branches when the records of deleted branches were last removed.
     damage_checked: (Arc<BTreeMap<ShardKey, String>>, usize),
+    backlog: Backlog,
+    /// See [`Agent::after_store_check`].
+    store_check: parking_lot::Mutex<Option<StoreCheck>>,
 }
 
 /// Another process has taken this server's name.
@@ -166,6 +173,8 @@ impl Agent {
             idleness: Idleness::default(),
             split_checked: Arc::default(),
             damage_checked: Default::default(),
+            backlog: Backlog::default(),
+            store_check: Default::default(),
         }
     }
 
@@ -227,14 +236,16 @@ impl Agent {
 
     async fn take_part(&mut self, layout: ShardLayout, mut stop: watch::Receiver<bool>) -> Result<(), DirectoryError> {
         let database = tokio::select! {
-            entered = self.enter(layout) => entered?,
+            entered = self.enter_through_outage(layout) => entered?,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         // Apart from the work: a server that waits for a slow object store lives.
         let beating = beat(self.identity.clone(), self.directory.clone());
         let witnessing = witness(self.directory.clone(), self.host.clone());
         let has_runs = self.host.log().position().is_some();
+        let serving_locally = self.serve_through_outages();
         tokio::select! {
+            never = serving_locally => match never {},
             refused = beating => return Err(refused),
             mismatch = witnessing, if has_runs => return Err(mismatch),
             mismatch = self.work(&database) => return Err(mismatch),
@@ -346,6 +357,7 @@ impl Agent {
                 taken.push(Step::Attach(*key));
             }
         }
+        self.begin_takeovers(&snapshot, &alive, &mut taken);
         self.host.keep_attach_failures(|key| {
             taken.iter().any(|step| matches!(step, Step::Attach(wanted) if *wanted == key))
         });
@@ -354,7 +366,7 @@ impl Agent {
             self.act(&step, &snapshot).await?;
         }
         // Side by side: when a server has died, all its shards are waited for.
-        let outcomes = join_all(taken.iter().map(|step| self.take(step, &snapshot))).await;
+        let outcomes = self.take_all(&taken, &snapshot).await;
         for outcome in outcomes.into_iter().flatten() {
             let (key, target) = outcome?;
             self.targets.insert(key, target);
@@ -369,6 +381,7 @@ impl Agent {
             self.retire(&snapshot).await;
             self.review_dormant(&snapshot).await?;
         }
+        self.end_takeovers(&snapshot, &taken).await;
         self.split_large(&snapshot).await?;
         self.make_unused_dormant(&snapshot).await;
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
@@ -646,27 +659,12 @@ impl Agent {
         if snapshot.is_doomed(key.0) {
             return None;
         }
-        if matches!(step, Step::Claim(_)) {
-            let (me, expected) = (&self.identity.id, record.placement(key.1)?);
-            let claim = |placement: &mut Placement| {
-                if placement == expected {
-                    *placement = Placement { owner: me.clone(), moving_to: String::new() };
-                }
-            };
-            if let Err(error) = self.change(key, claim).await {
-                tracing::warn!(
-                    branch = %key.0, shard = %key.1, %error,
-                    "cannot assign a storage shard to this page server"
-                );
-                return None;
-            }
-            // Whether the claim was first shows in the next round; attaching already saves that time. Two that attach
-            // are two owners, of which the generation makes one.
-        }
         tracing::info!(branch = %key.0, shard = %key.1, "this page server is starting to serve a storage shard");
         let status = self.host.log_of(&branch_history).status(key.0).await;
         let target = status.map_or(Lsn::ZERO, |status| status.durable_lsn);
-        match self.host.attach(&branch_history, key.1, record.layout).await {
+        let attached = self.host.attach(&branch_history, key.1, record.layout).await;
+        self.conclude_take(step, snapshot, attached.as_ref().err().map(|error| &error.source)).await;
+        match attached {
             Ok(()) => Some(Ok((key, target))),
             Err(StartError { source: OwnerError::Log(error @ LogError::RolledBack { .. }), .. }) => Some(Err(error)),
             Err(error) => {

@@ -4,6 +4,7 @@ mod branching;
 mod dormancy;
 mod golden;
 mod leases;
+mod outage;
 mod policy;
 mod servers;
 mod split;
