@@ -74,7 +74,12 @@ pub fn steps(sight: PlacementView<'_>) -> Vec<Step> {
                 Some(_) => {}
             }
         } else if moving_to == me {
-            steps.push(if served.is_some() { Step::Finish(key) } else { Step::Attach(key) });
+            match served {
+                None => steps.push(Step::Attach(key)),
+                Some(false) => steps.push(Step::Finish(key)),
+                // The owner has restarted and attached the shard after this server. This copy cannot flush, and may never catch up.
+                Some(true) => steps.extend([Step::Detach(key), Step::Attach(key)]),
+            }
         } else {
             if served.is_some() {
                 steps.push(Step::Detach(key));

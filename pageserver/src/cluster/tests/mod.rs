@@ -123,6 +123,7 @@ fn plans() {
         ("orphans are shared out", &[("", ""), ("dead", "")], &[], &[Claim(key(1, 0))]),
         ("to be ours", &[("other", "me"), ("me", "")], &[(1, false)], &[Attach(key(1, 0))]),
         ("ready to be ours", &[("other", "me"), ("me", "")], &[(0, false), (1, false)], &[Finish(key(1, 0))]),
+        ("lost while it moved here", &[("other", "me")], &[(0, true)], &[Detach(key(1, 0)), Attach(key(1, 0))]),
         ("its owner died while it moved here", &[("dead", "me"), ("me", "")], &[(1, false)], &[Attach(key(1, 0))]),
         ("taken by whom it moves to", &[("me", "other"), ("other", "")], &[(0, true)], &[]),
         (
