@@ -75,9 +75,11 @@ enum UnkeyedArgument {
 enum ImportCommand {
     /// Shows the step, the lag and any problems.
     Status,
-    /// Compares every row on both sides, while the source is written to.
+    /// Compares every row on both sides, while the application keeps writing.
     Verify,
-    /// Moves the writes to Alluvium.
+    /// Copies tables again to the side that follows, while the application keeps writing.
+    Copy(CopyArguments),
+    /// Moves the writes to Alluvium. It needs a current verification.
     Cutover {
         /// Stream all later changes to the source, so that `rollback` is possible.
         #[arg(long)]
@@ -100,6 +102,13 @@ enum ImportCommand {
 }
 
 #[derive(Args)]
+struct CopyArguments {
+    /// Names of the tables, as in SQL. The default schema is public.
+    #[arg(required = true)]
+    tables: Vec<String>,
+}
+
+#[derive(Args)]
 struct SwitchArguments {
     /// Pause of writes after which the command gives up, and lets them continue where they were.
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
@@ -107,11 +116,14 @@ struct SwitchArguments {
     /// Shell command that points the application at the other database. It runs as soon as that accepts writes.
     #[arg(long)]
     then: Option<String>,
+    /// Move the writes although the verification is missing, has failed or is outdated. The application may then find wrong rows.
+    #[arg(long)]
+    risk_wrong_rows: bool,
 }
 
 impl From<SwitchArguments> for SwitchOptions {
-    fn from(SwitchArguments { timeout, then }: SwitchArguments) -> Self {
-        Self { timeout, then }
+    fn from(SwitchArguments { timeout, then, risk_wrong_rows }: SwitchArguments) -> Self {
+        Self { timeout, then, risks_wrong_rows: risk_wrong_rows }
     }
 }
 
@@ -215,6 +227,7 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
             output.show(&json!(alluvium_import::status(context).map_err(explain)?), print_status)
         }
         Some(ImportCommand::Verify) => verify(context, output)?,
+        Some(ImportCommand::Copy(arguments)) => copy(context, &arguments, output)?,
         Some(ImportCommand::Cutover { keep_source_current, target_route, trust_role, switch }) => {
             let way_back = keep_source_current.then_some(target_route.as_deref().unwrap_or_default());
             let pause = alluvium_import::cut_over(context, &switch.into(), way_back, &trust_role).map_err(explain)?;
@@ -239,16 +252,25 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
 fn verify(context: &Context, output: Output) -> Result<(), String> {
     let verification = alluvium_import::verify(context).map_err(explain)?;
     for table in &verification.unstreamed {
-        output.note(printable(&format!("{table}: not compared, because it is copied at the cutover")));
+        output.note(printable(&format!("{table}: not compared, because it is copied while writes pause")));
     }
     for difference in &verification.differences {
-        output.note(printable(&format!("{}: row {} {}", difference.table, difference.key, difference.problem)));
+        output.note(printable(&difference.to_string()));
     }
     output.finish(&json!(verification));
     if !verification.differences.is_empty() {
-        return Err("the two sides differ".to_owned());
+        return Err("the two sides differ; `copy TABLE` copies a table again".to_owned());
     }
     output.note(format!("All {} rows of {} tables are equal.", verification.rows, verification.tables));
+    Ok(())
+}
+
+fn copy(context: &Context, arguments: &CopyArguments, output: Output) -> Result<(), String> {
+    let tables = alluvium_import::copy(context, &arguments.tables).map_err(explain)?;
+    for table in &tables {
+        output.note(printable(&format!("{table} has been copied again, and its rows are equal.")));
+    }
+    output.finish(&json!({ "tables": tables }));
     Ok(())
 }
 

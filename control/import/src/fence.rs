@@ -25,11 +25,14 @@ const REFUSAL: &str = "
     IF pg_catalog.current_setting('alluvium_import.bypass', true) IS DISTINCT FROM 'on'
         AND (TG_OP <> 'TRUNCATE' OR pg_catalog.current_setting('session_replication_role') <> 'replica') THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'this database was made read-only by alluvium ctl import';
+    ELSIF current_setting('alluvium_import.bypass', true) = 'on' AND current_setting('application_name') !~ '^alluvium_import_' THEN
+        PERFORM nextval('alluvium_import.bypasses');
     END IF;";
 
 fn define(body: &str, comment: &str) -> String {
     format!(
-        "CREATE OR REPLACE FUNCTION {FUNCTION} RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {body} RETURN NULL; END$$;
+        "CREATE OR REPLACE FUNCTION {FUNCTION} RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+         AS $$BEGIN {body} RETURN NULL; END$$;
          COMMENT ON FUNCTION {FUNCTION} IS {comment}"
     )
 }
@@ -37,7 +40,15 @@ fn define(body: &str, comment: &str) -> String {
 /// Creates the schema of the import `name`, with an open fence. A database has room for one.
 pub(crate) fn create(server: &mut Server, name: &str) -> Result<()> {
     let function = define("", "NULL");
-    server.run(&format!("CREATE SCHEMA alluvium_import; COMMENT ON SCHEMA alluvium_import IS '{name}'; {function}"))
+    server.run(&format!(
+        "CREATE SCHEMA alluvium_import; COMMENT ON SCHEMA alluvium_import IS '{name}';
+         CREATE SEQUENCE alluvium_import.bypasses; {function}"
+    ))
+}
+
+/// A number that grows whenever a session of the user writes past the closed fence.
+pub(crate) fn bypasses(server: &mut Server) -> Result<u64> {
+    server.value("SELECT last_value + is_called::int FROM alluvium_import.bypasses")
 }
 
 /// Whether [`create`] has committed for this import.

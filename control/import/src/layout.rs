@@ -26,6 +26,8 @@ pub(crate) struct Column {
 pub(crate) struct Relation {
     /// Its `relkind`.
     kind: char,
+    /// The tables that show its rows too, because it is their partition or child.
+    parents: BTreeSet<String>,
     /// The columns by their quoted names. Their order in the table may differ between the sides.
     columns: BTreeMap<String, Column>,
 }
@@ -58,13 +60,24 @@ impl Layout {
         );
         let mut relations = BTreeMap::<String, Relation>::new();
         for row in server.rows(&query)? {
-            let relation =
-                relations.entry(row.parse(0)?).or_insert(Relation { kind: row.parse(1)?, columns: BTreeMap::new() });
+            let relation = relations.entry(row.parse(0)?).or_insert(Relation {
+                kind: row.parse(1)?,
+                parents: BTreeSet::new(),
+                columns: BTreeMap::new(),
+            });
             if let Some(name) = row.optional(2)? {
                 let (is_generated, is_key) = (row.text(4)? == "t", row.optional(5)? == Some("t"));
                 relation
                     .columns
                     .insert(escape_identifier(name), Column { type_name: row.parse(3)?, is_generated, is_key });
+            }
+        }
+        let links = "SELECT c.name, p.name FROM pg_inherits JOIN relations c ON c.oid = inhrelid JOIN relations p ON p.oid = inhparent";
+        for row in server.rows(&with_relations(links))? {
+            if let Some(child) = relations.get_mut(row.text(0)?)
+                && !left_out.contains(row.text(1)?)
+            {
+                child.parents.insert(row.parse(1)?);
             }
         }
         relations.retain(|name, _| !left_out.contains(name));
@@ -79,7 +92,10 @@ impl Layout {
         if names.is_empty() {
             return Ok(layout);
         }
-        Err(failure(format!("these are missing at the {}, or have other columns or keys there: {names}", to.side)))
+        Err(failure(format!(
+            "these are missing at the {}, or have other columns, keys or parents there: {names}",
+            to.side
+        )))
     }
 
     /// The tables that hold rows, which partitioned ones do not.

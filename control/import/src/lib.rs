@@ -11,6 +11,8 @@
 //!
 //! - From the end of the copy on, at most one side accepts writes (`control/import/src/fence.rs`). A side is opened only when it has
 //!   every commit of the other (`control/import/src/commands/switch.rs`).
+//! - Writes move only if each streamed table has been found equal, and nothing outside the stream has changed it since
+//!   (`control/import/src/evidence.rs`). The user can waive this.
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
 //! - Each definition of the source is created as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
@@ -22,6 +24,7 @@ mod address;
 mod commands;
 mod ddl;
 mod dump;
+mod evidence;
 mod fence;
 mod jobs;
 mod layout;
@@ -29,6 +32,7 @@ mod progress;
 mod roles;
 mod schema;
 mod server;
+mod snapshots;
 mod state;
 mod stream;
 pub mod testing;
@@ -41,6 +45,7 @@ use alluvium_base::interrupt::Interrupt;
 
 pub use address::Address;
 pub use commands::check::{Finding, Level, check};
+pub use commands::copy::copy;
 pub use commands::remove::{abort, finish};
 pub use commands::start::{StartOptions, Unkeyed, start};
 pub use commands::status::{Status, status};

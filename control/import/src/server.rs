@@ -63,6 +63,8 @@ pub(crate) struct Server {
     address: Address,
     interrupt: Arc<Interrupt>,
     pub side: Side,
+    /// Whether it is Alluvium rather than PostgreSQL.
+    pub is_alluvium: bool,
     /// The major version.
     pub version: u32,
     /// Whether `session_replication_role` could be set, so that triggers and foreign keys ignore this session.
@@ -85,12 +87,22 @@ impl Server {
         let client =
             Client::connect(&address.for_client()?, parameters, interrupt).map_err(|error| side.explain(&error))?;
         let (address, interrupt) = (address.clone(), interrupt.clone());
-        let mut server = Self { client, address, interrupt, side, version: 0, is_replica: false, deadline: None };
+        let mut server = Self {
+            client,
+            address,
+            interrupt,
+            side,
+            is_alluvium: false,
+            version: 0,
+            is_replica: false,
+            deadline: None,
+        };
         server.version = server.value::<u32>("SHOW server_version_num")? / 10_000;
         let is_alluvium = server.value::<String>("SELECT pg_catalog.version()")?.contains("Alluvium");
         if server.version < 14 || is_alluvium != (side == Side::Target) {
             return Err(failure("the source must be PostgreSQL 14 or later, and the target Alluvium"));
         }
+        server.is_alluvium = is_alluvium;
         server.run(SETTINGS)?;
         if is_alluvium || server.version >= 17 {
             server.run("SET transaction_timeout = 0")?;
@@ -206,10 +218,15 @@ impl Server {
 
     /// Runs DDL on a table that the application is using, without letting its statements queue up behind the lock.
     pub fn alter_busy_table(&mut self, table: &str, ddl: &str) -> Result<()> {
+        self.begin_on_busy_table(table, &format!("{ddl}; COMMIT"))
+    }
+
+    /// Begins a transaction with statements that lock such a table.
+    pub fn begin_on_busy_table(&mut self, table: &str, statements: &str) -> Result<()> {
         // The first lock blocks no reader or writer, and is awaited for long enough to cancel an autovacuum.
         let script = format!(
             "BEGIN; SET LOCAL lock_timeout = '10s'; LOCK TABLE ONLY {table} IN SHARE UPDATE EXCLUSIVE MODE;
-             SET LOCAL lock_timeout = {}; {ddl}; COMMIT",
+             SET LOCAL lock_timeout = {}; {statements}",
             LOCK_TIMEOUT.as_millis()
         );
         self.wait_until(&format!("the transactions that use {table}"), |server| match server.run(&script) {

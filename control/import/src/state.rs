@@ -10,6 +10,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use postgres_protocol::escape::escape_literal;
 use serde::{Deserialize, Serialize};
 
+use crate::evidence::Evidence;
 use crate::roles::Applied;
 use crate::server::{Server, Side};
 use crate::{Context, failure};
@@ -68,6 +69,10 @@ pub(crate) struct Plan {
     pub identities: BTreeMap<String, bool>,
     /// A hash of each definition of the source, by label.
     pub definitions: BTreeMap<String, String>,
+    /// The knowledge about the rows of the tables that the target follows.
+    pub evidence: Evidence,
+    /// The same for the way back.
+    pub way_back_evidence: Evidence,
     /// The roles and the properties of the database that the target has been given, by label.
     pub globals: BTreeMap<String, Applied>,
     /// Those that the target had at the cutover, if there is a way back.
@@ -205,6 +210,15 @@ impl Registry {
 }
 
 impl Plan {
+    /// The evidence for the stream of the changes of a side.
+    pub fn evidence(&self, publisher: Side) -> &Evidence {
+        if publisher == Side::Source { &self.evidence } else { &self.way_back_evidence }
+    }
+
+    pub fn evidence_mut(&mut self, publisher: Side) -> &mut Evidence {
+        if publisher == Side::Source { &mut self.evidence } else { &mut self.way_back_evidence }
+    }
+
     fn literal(&self) -> String {
         escape_literal(&serde_json::to_string(self).expect("all keys are strings"))
     }
@@ -246,6 +260,21 @@ impl State {
     pub fn delete(&mut self) -> Result<()> {
         let Registry { server, key } = &mut self.registry;
         server.run(&format!("DELETE FROM public.imports WHERE database = {key}"))
+    }
+
+    /// Withdraws the verification. It is stored with the next step.
+    pub fn expire_verification(&mut self) -> Result<()> {
+        self.plan.evidence.expire();
+        self.update("verified_at = NULL")
+    }
+
+    /// The side that the other one follows, before or after the cutover.
+    pub fn publisher(&self) -> Result<Side> {
+        match self.step {
+            Step::CutOver if self.plan.has_way_back => Ok(Side::Target),
+            Step::CutOver => Err(failure("the source has not been kept current since the cutover")),
+            _ => Ok(Side::Source),
+        }
     }
 
     /// The name of the publication, slot and subscription that carry the changes of a side.

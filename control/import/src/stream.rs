@@ -16,6 +16,10 @@ use crate::{Context, failure, now};
 pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error_detail, 'table ' || error_table,
     'key ' || error_key, 'position ' || error_lsn), '')";
 
+/// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
+const SMALL_LAG: Duration = Duration::from_millis(200);
+const MAX_ROUNDS: usize = 10;
+
 /// See the module.
 pub(crate) struct Stream<'a> {
     pub context: &'a Context,
@@ -115,6 +119,18 @@ impl Stream<'_> {
             }
             std::thread::park_timeout(((now() - begun) / 10).clamp(POLL_INTERVAL, Duration::from_millis(200)));
         }
+    }
+
+    /// Catches up repeatedly, so that a following pause of writes is short. Returns the time of the last round.
+    pub fn catch_up_closely(&mut self) -> Result<Duration> {
+        let mut lag = Duration::MAX;
+        for _ in 0..MAX_ROUNDS {
+            lag = self.catch_up()?;
+            if lag < SMALL_LAG {
+                break;
+            }
+        }
+        Ok(lag)
     }
 
     /// Waits until the subscriber has committed all that is committed now.

@@ -7,7 +7,7 @@ use alluvium_replication::client::Client;
 use postgres_protocol::escape::escape_literal;
 
 use crate::failure;
-use crate::layout::Layout;
+use crate::layout::{Layout, Relation};
 use crate::server::Server;
 use crate::stream::Stream;
 
@@ -45,34 +45,42 @@ pub(crate) fn require_replica_role(server: &Server, layout: &Layout, streamed: &
 }
 
 /// Replaces the rows of the tables that are not `streamed`.
+pub(crate) fn copy_tables(stream: &mut Stream<'_>, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
+    for (name, table) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
+        stream.to.run("BEGIN")?;
+        replace_rows(Some(&mut *stream.from), stream.to, name, table)?;
+        stream.to.run("COMMIT")?;
+    }
+    Ok(())
+}
+
+/// Replaces the rows of a table by those of `from`, or by none. The caller begins and commits a transaction for each table.
 ///
 /// Checks, domains and index expressions run code of a table's owner, which must not get the rights of the importing role. So the rows
 /// of another role's table arrive as text in a temporary table, and are inserted as that role.
-pub(crate) fn copy_tables(stream: &mut Stream<'_>, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
-    let Stream { from, to, .. } = stream;
-    for (name, table) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
-        let columns = table.list(|column| !column.is_generated);
-        let columns = if columns.is_empty() { columns } else { format!("({columns})") };
-        // TRUNCATE would refuse a table that a foreign key refers to.
-        let (delete, target) = (format!("DELETE FROM ONLY {name}"), format!("{}::regclass", escape_literal(name)));
-        let is_trusted = to.exists(&format!(
+pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &str, table: &Relation) -> Result<()> {
+    let columns = table.list(|column| !column.is_generated);
+    let columns = if columns.is_empty() { columns } else { format!("({columns})") };
+    // TRUNCATE would refuse a table that a foreign key refers to.
+    let (delete, target) = (format!("DELETE FROM ONLY {name}"), format!("{}::regclass", escape_literal(name)));
+    let is_trusted = to.exists(&format!(
             "SELECT 1 FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {target} AND (rolsuper OR rolname = current_user)"
         ))?;
-        let (before, receiver, after) = if is_trusted {
-            (delete, name.as_str(), String::new())
-        } else {
-            let texts = table.list_stored(|column, _| format!("{column} text"));
-            let casts = table.list_stored(|column, type_name| format!("{column}::{type_name}"));
-            let statements = escape_literal(&format!(
-                "{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT {casts} FROM pg_temp.incoming"
-            ));
-            let body = include_str!("sql/as_owner.sql");
-            let block =
-                format!("DECLARE target regclass := {target}; statements text := {statements}; BEGIN {body} END");
-            let create = format!("CREATE TEMPORARY TABLE incoming ({texts}) ON COMMIT DROP");
-            (create, "pg_temp.incoming", format!("DO {};", escape_literal(&block)))
-        };
-        to.run(&format!("BEGIN; {before}"))?;
+    let (before, receiver, after) = if is_trusted {
+        (delete, name, String::new())
+    } else {
+        let texts = table.list_stored(|column, _| format!("{column} text"));
+        let casts = table.list_stored(|column, type_name| format!("{column}::{type_name}"));
+        let statements = escape_literal(&format!(
+            "{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT {casts} FROM pg_temp.incoming"
+        ));
+        let body = include_str!("sql/as_owner.sql");
+        let block = format!("DECLARE target regclass := {target}; statements text := {statements}; BEGIN {body} END");
+        let create = format!("CREATE TEMPORARY TABLE incoming ({texts}) ON COMMIT DROP");
+        (create, "pg_temp.incoming", format!("DO {}", escape_literal(&block)))
+    };
+    to.run(&before)?;
+    if let Some(from) = from {
         to.call(|client| client.begin_copy_in(&format!("COPY {receiver} {columns} FROM STDIN")))?;
         from.call(|client| client.begin_copy_out(&format!("COPY {name} {columns} TO STDOUT")))?;
         let mut buffer = Vec::<u8>::new();
@@ -85,7 +93,6 @@ pub(crate) fn copy_tables(stream: &mut Stream<'_>, layout: &Layout, streamed: &B
         }
         to.call(|client| client.write_copy(&buffer))?;
         to.call(Client::finish_copy_in)?;
-        to.run(&format!("{after} COMMIT"))?;
     }
-    Ok(())
+    to.run(&after)
 }

@@ -12,6 +12,7 @@ fn the_cutover_has_the_latest_roles() {
          SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'w'",
     );
     import.ctl(&START);
+    import.ctl(&["verify"]);
     run(
         import.source,
         "DROP ROLE leaver; CREATE ROLE joiner LOGIN PASSWORD 'y' IN ROLE readers; REVOKE readers FROM shop;
@@ -34,6 +35,7 @@ fn the_rollback_carries_back_the_roles_of_the_application_only() {
     let import = Move::new("postgres", "app");
     run(import.source, "CREATE ROLE neighbour LOGIN");
     import.ctl(&START);
+    import.ctl(&["verify"]);
     import.ctl(&CUTOVER);
     import.at_target(
         "CREATE ROLE team; GRANT CREATE ON DATABASE app TO team; CREATE ROLE joiner LOGIN PASSWORD 'y' IN ROLE team, readers;
@@ -65,6 +67,7 @@ fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
     );
     import.fails(&START, &["unsupported: JOB 5"]);
     import.ctl(&["--unkeyed", "full", "--skip-unsupported"]);
+    import.ctl(&["verify"]);
     run(import.source, "INSERT INTO cron.job VALUES (7, '1 second', 'INSERT INTO audit VALUES (-1)')");
     import.ctl(&CUTOVER);
     wait_for_rows(import.source, "SELECT min(id) FROM audit", "-1");

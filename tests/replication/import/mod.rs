@@ -4,6 +4,7 @@ mod check;
 mod ddl;
 mod globals;
 mod load;
+mod migrations;
 mod moves;
 mod parts;
 

@@ -126,6 +126,7 @@ fn a_failed_cutover_leaves_the_source_writable_also_without_a_superuser() {
     import.fails(&["--accept-schema"], &["missing at the target"]);
     import.at_target(&format!("{BYPASS} CREATE TABLE added (id int)"));
     import.ctl(&["--accept-schema"]);
+    import.ctl(&["verify"]);
     import.fails(&CUTOVER, &["session_replication_role"]);
     run(import.source, "SELECT lo_create(7)");
     import.fails(&["cutover"], &["large objects"]);
@@ -171,6 +172,7 @@ fn the_owner_of_an_unstreamed_table_gains_no_rights_on_either_side() {
     // The owner of the streamed tables does gain them: with forced policies, in every version.
     assert!(import.ctl(&["--check", "--unkeyed", "full"]).contains("with --trust-role shop"));
     import.ctl(&START);
+    import.ctl(&["verify"]);
     import.fails(&CUTOVER[..2], &["with --trust-role shop"]);
     import.ctl(&CUTOVER);
     assert_eq!(import.at_target(query), "1||t");
@@ -197,6 +199,7 @@ fn the_owners_of_code_that_tables_can_reach_must_be_trusted() {
         .map(|role| ["--trust-role", role])
         .concat();
     import.ctl(&[&START[..], &["--trust-role", "of_routine"]].concat());
+    import.ctl(&["verify"]);
     import.fails(&CUTOVER, &[&owners.join(" ")]);
     import.ctl(&[&CUTOVER[..], &owners].concat());
 }

@@ -1,6 +1,8 @@
 //! The commands, and the sessions that they share.
 
 pub mod check;
+pub mod copy;
+mod proof;
 pub mod remove;
 pub mod start;
 pub mod status;
@@ -10,6 +12,7 @@ pub mod verify;
 use alluvium_base::error::Result;
 
 use crate::dump::{self, Definition};
+use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::State;
 use crate::stream::Stream;
@@ -47,6 +50,13 @@ impl<'a> Import<'a> {
             from,
             to,
         }
+    }
+
+    /// The relations of a side, after a check that the other one has them too.
+    fn shared_layout(&mut self, side: Side) -> Result<Layout> {
+        let left_out = self.state.plan.left_out.clone();
+        let stream = self.stream(side);
+        Layout::shared(stream.from, stream.to, &left_out)
     }
 
     fn synchronize_roles(&mut self) -> Result<()> {

@@ -97,6 +97,7 @@ impl Import<'_> {
             require_none(&schema::check_authors(&mut self.source, &mut self.target, &options.trusted_roles)?)?;
             self.state.plan.definitions = dump::hashes(&self.dump()?);
             Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
+            self.state.expire_verification()?;
             self.state.enter(self.state.step)?;
         } else {
             self.require_unchanged_schema()?;
@@ -118,7 +119,8 @@ impl Import<'_> {
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
-        self.stream(Side::Source).catch_up().map(drop)
+        self.stream(Side::Source).catch_up()?;
+        self.repair_marked_tables()
     }
 
     fn prepare_source(&mut self) -> Result<()> {

@@ -3,6 +3,7 @@
 use alluvium_base::error::Result;
 use serde::Serialize;
 
+use crate::evidence::{self, Doubt};
 use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
@@ -34,8 +35,10 @@ pub struct Status {
     pub retained_bytes: Option<u64>,
     /// The tables that will be copied while writes pause.
     pub unstreamed: Vec<String>,
-    /// The time of the last verification, if it found no difference.
+    /// The time of the last verification, if it found no difference and no table is marked.
     pub verified_at: Option<String>,
+    /// The tables whose rows are not known to be equal, each with the reason.
+    pub marked: Vec<String>,
     /// Everything that needs attention.
     pub problems: Vec<String>,
 }
@@ -89,8 +92,15 @@ impl Status {
                 (Some(if runs { "streaming" } else { "failed" }.to_owned()), None);
             self.problems.extend((!runs).then(|| "the way back is not running; see the log of the source".to_owned()));
         }
-        let layout = Layout::shared(from, to, &state.plan.left_out)?;
-        let streamed = Stream { context, name, carries_ddl: state.plan.follows_ddl, from, to }.tables()?;
+        let mut stream = Stream { context, name, carries_ddl: state.plan.follows_ddl, from, to };
+        if matches!(state.step, Step::Following | Step::CutOver) {
+            let mut doubts = state.plan.evidence(stream.from.side).doubts(&evidence::stamps(&mut stream)?);
+            doubts.retain(|_, doubt| *doubt != Doubt::NewFile);
+            self.marked = doubts.iter().map(|(table, doubt)| format!("{table} {doubt}")).collect();
+            self.verified_at.take_if(|_| !doubts.is_empty());
+        }
+        let layout = Layout::shared(stream.from, stream.to, &state.plan.left_out)?;
+        let streamed = stream.tables()?;
         self.unstreamed =
             layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
         Ok(())

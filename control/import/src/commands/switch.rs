@@ -23,16 +23,14 @@ use crate::server::{Server, Side};
 use crate::state::Registry;
 use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, stream, transfer};
 
-/// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
-const SMALL_LAG: Duration = Duration::from_millis(200);
-const MAX_ROUNDS: usize = 10;
-
 /// The options of [`cut_over`] and [`roll_back`].
 pub struct SwitchOptions {
     /// The pause of writes after which the attempt is given up.
     pub timeout: Duration,
     /// A shell command to run as soon as the new side accepts writes.
     pub then: Option<String>,
+    /// Whether the writes move even if the rows of the two sides are not known to be equal.
+    pub risks_wrong_rows: bool,
 }
 
 /// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
@@ -131,12 +129,12 @@ impl Import<'_> {
             self.state.plan.has_way_back = old == Side::Target || way_back.is_some();
             let token = self.target.random_text()?;
             self.state.enter(during)?;
-            let paused_at = self.prepare(old, way_back, options.timeout).and_then(|prepared| {
+            let paused_at = self.prepare(old, way_back, options).and_then(|prepared| {
                 self.context.say(format!("pausing writes at the {old}"));
                 let begun = now();
                 (self.source.deadline, self.target.deadline) =
                     (Some(begun + options.timeout), Some(begun + options.timeout));
-                self.hand_over(old, &prepared, &token).map(|()| begun)
+                self.hand_over(old, &prepared, &token, options).map(|()| begun)
             });
             (self.source.deadline, self.target.deadline) = (None, None);
             let paused_at = paused_at.map_err(|error| self.undo_failed(old, &token, &error))?;
@@ -155,7 +153,7 @@ impl Import<'_> {
     }
 
     /// Does all that is possible while the application is still writing.
-    fn prepare(&mut self, old: Side, way_back: Option<&str>, timeout: Duration) -> Result<Prepared> {
+    fn prepare(&mut self, old: Side, way_back: Option<&str>, options: &SwitchOptions) -> Result<Prepared> {
         let (context, left_out) = (self.context, self.state.plan.left_out.clone());
         context.say("comparing the schemas");
         if old == Side::Source {
@@ -175,29 +173,30 @@ impl Import<'_> {
             return Err(failure(format!("slot {} at the {old} is missing or lost", stream.name)));
         }
         let (layout, streamed) = (Layout::shared(stream.from, stream.to, &left_out)?, stream.tables()?);
-        if old == Side::Target {
-            // The rows of a table or partition that the target has dropped would return.
-            Layout::shared(stream.to, stream.from, &left_out)?;
-        }
+        // The rows of a table or partition that the old side has dropped would return.
+        Layout::shared(stream.to, stream.from, &left_out)?;
         if self.state.plan.has_way_back {
             transfer::require_replica_role(&self.source, &layout, &streamed)?;
+        }
+        if options.risks_wrong_rows {
+            context.say("warning: --risk-wrong-rows is given, so the two sides may have different rows");
+        } else {
+            self.prove_before_pause(old)?;
         }
         if let Some(route) = way_back {
             context.say("preparing the way back");
             self.prepare_way_back(route, &streamed)?;
         }
         context.say(format!("preparing the {old}, and catching up"));
-        let mut stream = self.stream(old);
-        fence::add_triggers(stream.from)?;
-        transfer::copy_sequences(&mut stream, &layout)?;
-        let mut lag = Duration::MAX;
-        for _ in 0..MAX_ROUNDS {
-            lag = stream.catch_up()?;
-            if lag < SMALL_LAG {
-                break;
-            }
+        fence::add_triggers(self.stream(old).from)?;
+        if old == Side::Source {
+            // The steps above may have waited for the locks of a migration.
+            self.require_unchanged_schema()?;
         }
-        if lag > timeout {
+        let mut stream = self.stream(old);
+        transfer::copy_sequences(&mut stream, &layout)?;
+        let lag = stream.catch_up_closely()?;
+        if lag > options.timeout {
             return Err(failure(format!(
                 "the {} stays {lag:.1?} behind, which is more than --timeout",
                 stream.to.side
@@ -255,7 +254,7 @@ impl Import<'_> {
     }
 
     /// Stops the writes of the old side, and gives the new one all that it lacks.
-    fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str) -> Result<()> {
+    fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str, options: &SwitchOptions) -> Result<()> {
         let left_out = self.state.plan.left_out.clone();
         let mut stream = self.stream(old);
         fence::close(stream.from, token)?;
@@ -272,6 +271,11 @@ impl Import<'_> {
         if old == Side::Source && self.state.plan.has_way_back {
             let slot = self.state.stream_name(Side::Target);
             self.target.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
+            self.stamp_way_back()?;
+        }
+        // This comes last, because the fence does not stop the DDL of a session that asks for READ WRITE.
+        if !options.risks_wrong_rows {
+            self.prove_during_pause(old, &prepared.layout, &prepared.streamed)?;
         }
         Ok(())
     }

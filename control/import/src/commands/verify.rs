@@ -1,4 +1,4 @@
-//! The comparison of every row, at one position of the source, while the source is written to.
+//! The comparison of every row, at one position of the publisher, while that is written to.
 //!
 //! Each side sums the hashes of a table's rows. If the sums differ, the rows are divided into buckets by the hash of their key, and
 //! those of unequal buckets are compared one by one. Ranges of keys would not do, because the collations of the sides may differ.
@@ -10,14 +10,19 @@ use alluvium_replication::client::Row;
 use serde::Serialize;
 
 use super::Import;
+use crate::evidence::{self, Doubt};
 use crate::layout::{Layout, Relation};
 use crate::progress::{self, Meter};
 use crate::server::{Server, Side};
+use crate::snapshots::Snapshots;
 use crate::state::Registry;
+use crate::stream::Stream;
 use crate::{Context, Step, failure, now};
 
 /// The rows that are named for one table.
 const MAX_DIFFERENCES: usize = 10;
+/// The comparisons of a table that is truncated or altered during each of them.
+const MAX_ATTEMPTS: usize = 3;
 
 /// A row that is not the same on both sides.
 #[derive(Serialize)]
@@ -28,6 +33,12 @@ pub struct Difference {
     pub key: String,
     /// The kind of difference.
     pub problem: &'static str,
+}
+
+impl std::fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}: row {} {}", self.table, self.key, self.problem)
+    }
 }
 
 /// The answer of [`verify`].
@@ -43,11 +54,29 @@ pub struct Verification {
     pub differences: Vec<Difference>,
 }
 
-/// Compares all streamed tables.
+impl Verification {
+    /// The tables that have differences.
+    pub(super) fn unequal_tables(&self) -> BTreeSet<String> {
+        self.differences.iter().map(|difference| difference.table.clone()).collect()
+    }
+}
+
+/// Compares all streamed tables, before the cutover or on the way back.
 pub fn verify(context: &Context) -> Result<Verification> {
-    Registry::open(context)?.locked()?.load()?.run(&[Step::Following], |state| {
-        let verification = Import::connect(context, state)?.compare()?;
-        state.update(match verification.differences.is_empty() {
+    Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CutOver], |state| {
+        let publisher = state.publisher()?;
+        let mut import = Import::connect(context, state)?;
+        if publisher == Side::Source {
+            import.require_unchanged_schema()?;
+        } else if import.state.plan.follows_ddl {
+            import.stream(publisher).drain()?;
+        }
+        let layout = import.shared_layout(publisher)?;
+        let streamed = import.stream(publisher).tables()?;
+        let mut verification = import.compare(publisher, &streamed)?;
+        verification.unstreamed =
+            layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
+        import.state.update(match verification.differences.is_empty() {
             true => "verified_at = now()",
             false => "verified_at = NULL, error = 'the verification has found differences'",
         })?;
@@ -56,53 +85,95 @@ pub fn verify(context: &Context) -> Result<Verification> {
 }
 
 impl Import<'_> {
-    fn compare(&mut self) -> Result<Verification> {
-        self.require_unchanged_schema()?;
-        let layout = Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
-        let streamed = self.stream(Side::Source).tables()?;
-        let mut snapshots = self.take_snapshots()?;
-        self.context.say("comparing rows");
-        let (mut verification, mut meter) = (Verification::default(), Meter::new(progress::rows));
-        for (name, table) in layout.tables() {
-            if let Some(line) = meter.sample(verification.rows, self.state.estimated_rows, now()) {
-                self.context.say(format!("  {line}"));
+    /// Compares some streamed tables while `publisher` is written to, and stores the results as evidence.
+    pub(super) fn compare(&mut self, publisher: Side, tables: &BTreeSet<String>) -> Result<Verification> {
+        let estimated_rows = self.state.estimated_rows;
+        let mut pending = tables.clone();
+        let mut outcomes = BTreeMap::new();
+        for _ in 0..MAX_ATTEMPTS {
+            if pending.is_empty() {
+                break;
             }
-            if streamed.contains(name) {
-                snapshots.compare(name, table, &mut verification)?;
-            } else {
-                verification.unstreamed.push(name.clone());
+            // Changes that are still under way could alter the stamps.
+            self.stream(publisher).catch_up()?;
+            self.stream(publisher).drain()?;
+            let stamps = evidence::stamps(&mut self.stream(publisher))?;
+            // A comparison that ends with an error must not leave an older result in force.
+            for (table, stamp) in stamps.iter().filter(|(table, _)| pending.contains(*table)) {
+                self.state.plan.evidence_mut(publisher).record(table, stamp, Some(Doubt::Unverified));
             }
+            self.state.enter(self.state.step)?;
+            // The layout is read after the stamps, so that it has every column that they cover.
+            let layout = self.shared_layout(publisher)?;
+            let mut stream = self.stream(publisher);
+            let snapshots = Snapshots::under_writes(&stream)?;
+            let compared = compare_tables(&mut stream, snapshots, &layout, &pending, estimated_rows)?;
+            let later = evidence::stamps(&mut stream)?;
+            pending.clear();
+            for (table, outcome) in compared {
+                let doubt = (!outcome.differences.is_empty()).then_some(Doubt::Differs);
+                if let Some(stamp) = stamps.get(&table) {
+                    self.state.plan.evidence_mut(publisher).record(&table, stamp, doubt);
+                }
+                // A table that is truncated or rewritten looks empty to an older snapshot.
+                if doubt.is_some() && later.get(&table) != stamps.get(&table) {
+                    pending.insert(table.clone());
+                }
+                outcomes.insert(table, outcome);
+            }
+            self.state.enter(self.state.step)?;
         }
-        Ok(verification)
-    }
-
-    fn take_snapshots(&mut self) -> Result<Snapshots> {
-        self.context.say("taking snapshots, which waits for the source's open transactions");
-        let (mut source, mut target) = (self.source.replication_sibling()?, self.target.sibling()?);
-        let is_utf8 = source.exists("SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')")?;
-        for server in [&mut source, &mut target] {
-            server.run("SET TimeZone = 'UTC'")?;
-            server.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
-        }
-        let mut stream = self.stream(Side::Source);
-        stream.catch_up()?;
-        stream.hold(None)?;
-        let slot = format!("{}_verify", stream.name);
-        let created = source.row(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"))?;
-        // The transaction keeps the snapshot. The slot would make the source retain its log.
-        source.run(&format!("SELECT pg_drop_replication_slot('{slot}')"))?;
-        stream.hold(Some(created.parse(1)?))?;
-        // The first query takes the snapshot.
-        target.run("SELECT 1")?;
-        stream.release()?;
-        Ok(Snapshots { source, target, is_utf8 })
+        Ok(Verification {
+            tables: outcomes.len() as u64,
+            rows: outcomes.values().map(|outcome| outcome.rows).sum(),
+            unstreamed: Vec::new(),
+            differences: outcomes.into_values().flat_map(|outcome| outcome.differences).collect(),
+        })
     }
 }
 
-/// A transaction on each side, with the same commits of the source.
-struct Snapshots {
-    source: Server,
-    target: Server,
+/// The result for one table.
+pub(super) struct Outcome {
+    /// Its rows at the source.
+    rows: u64,
+    pub differences: Vec<Difference>,
+}
+
+/// Compares some tables of a layout. The estimate of their rows serves the messages about progress.
+pub(super) fn compare_tables(
+    stream: &mut Stream<'_>,
+    mut snapshots: Snapshots,
+    layout: &Layout,
+    tables: &BTreeSet<String>,
+    estimated_rows: u64,
+) -> Result<BTreeMap<String, Outcome>> {
+    stream.context.say(format!("comparing the rows of {} tables", tables.len()));
+    let has_utf8 = "SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')";
+    let is_utf8 = stream.from.exists(has_utf8)? && stream.to.exists(has_utf8)?;
+    let mut meter = Meter::new(progress::rows);
+    let mut outcomes = BTreeMap::new();
+    let mut rows = 0;
+    for (name, table) in layout.tables().filter(|(name, _)| tables.contains(*name)) {
+        if let Some(line) = meter.sample(rows, estimated_rows, now()) {
+            stream.context.say(format!("  {line}"));
+        }
+        snapshots.align(stream, name)?;
+        let Snapshots { from, to, .. } = &mut snapshots;
+        let mut comparison = match from.side {
+            Side::Source => Comparison { source: from, target: to, is_utf8 },
+            Side::Target => Comparison { source: to, target: from, is_utf8 },
+        };
+        let outcome = comparison.compare(name, table)?;
+        rows += outcome.rows;
+        outcomes.insert(name.clone(), outcome);
+    }
+    Ok(outcomes)
+}
+
+/// A session on each side. Both see the same commits.
+struct Comparison<'a> {
+    source: &'a mut Server,
+    target: &'a mut Server,
     /// Whether a text has the same bytes on both sides.
     is_utf8: bool,
 }
@@ -110,7 +181,7 @@ struct Snapshots {
 /// The rows of a result by their first column.
 type Groups = BTreeMap<i64, Row>;
 
-impl Snapshots {
+impl Comparison<'_> {
     /// Runs a query on both sides at once.
     fn groups(&mut self, query: &str) -> Result<[Groups; 2]> {
         let read = |server: &mut Server| -> Result<Groups> {
@@ -134,16 +205,15 @@ impl Snapshots {
         }
     }
 
-    fn compare(&mut self, name: &str, table: &Relation, verification: &mut Verification) -> Result<()> {
+    fn compare(&mut self, name: &str, table: &Relation) -> Result<Outcome> {
         let (columns, key) = (table.list(|_| true), table.list(|column| column.is_key));
         let key = if key.is_empty() { &columns } else { &key };
         let (sums, key_hash) = (format!("count(*), sum({})", self.hash(&columns)), self.hash(key));
         let totals = self.groups(&format!("SELECT 0, {sums} FROM ONLY {name}"))?;
         let count = |side: &Groups| side.get(&0).map_or(Ok(0), |row| row.parse::<u64>(1));
-        verification.tables += 1;
-        verification.rows += count(&totals[0])?;
+        let mut outcome = Outcome { rows: count(&totals[0])?, differences: Vec::new() };
         if unequal(&totals).is_empty() {
-            return Ok(());
+            return Ok(outcome);
         }
         // The number of buckets, and of the rows in one, is about the square root of the table's size.
         let bucket =
@@ -164,13 +234,13 @@ impl Snapshots {
                 (Some(row), None) => (row, "is missing at the target"),
                 (None, _) => (&rows[1][&hash], "is only at the target"),
             };
-            verification.differences.push(Difference {
+            outcome.differences.push(Difference {
                 table: name.to_owned(),
                 key: format!("({key})={}", row.text(3)?),
                 problem,
             });
         }
-        Ok(())
+        Ok(outcome)
     }
 }
 

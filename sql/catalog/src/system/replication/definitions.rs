@@ -43,6 +43,9 @@ system_views! { "pg_catalog"
     12922 alluvium_publications = alluvium_publications {
         pubid: OID, pubname: NAME, ddl: BOOL
     }
+    12925 alluvium_table_rewrites = alluvium_table_rewrites {
+        relid: OID, rewrites: INT8
+    }
 }
 
 fn attribute_numbers(columns: Option<&[usize]>) -> Datum {
@@ -81,6 +84,14 @@ fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.publications() {
         row!(rows, pubid: found.oid, pubname: &found.name, ddl: found.ddl);
+    }
+    Ok(())
+}
+
+/// The number of times that DDL has computed the rows of each table anew. A publication of rows alone does not carry these values.
+fn alluvium_table_rewrites(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in context.catalog.tables() {
+        row!(rows, relid: table.oid, rewrites: table.rewrites.cast_signed());
     }
     Ok(())
 }
