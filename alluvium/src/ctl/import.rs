@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use alluvium_base::error::SqlError;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
-use alluvium_import::{Address, Context, StartOptions, SwitchOptions, Unkeyed};
+use alluvium_import::{Address, Context, Direction, StartOptions, SwitchOptions, Unkeyed};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -64,11 +64,20 @@ const START_OPTIONS: [&str; 8] =
     ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "follow_ddl", "source_route", "trust_role"];
 
 #[derive(Clone, Copy, ValueEnum)]
-enum UnkeyedArgument {
+pub(super) enum UnkeyedArgument {
     /// Give them REPLICA IDENTITY FULL, and stream their changes.
     Full,
     /// Copy them at the cutover, while writes pause.
     Copy,
+}
+
+impl From<UnkeyedArgument> for Unkeyed {
+    fn from(choice: UnkeyedArgument) -> Self {
+        match choice {
+            UnkeyedArgument::Full => Self::Full,
+            UnkeyedArgument::Copy => Self::Copy,
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -102,14 +111,14 @@ enum ImportCommand {
 }
 
 #[derive(Args)]
-struct CopyArguments {
+pub(super) struct CopyArguments {
     /// Names of the tables, as in SQL. The default schema is public.
     #[arg(required = true)]
     tables: Vec<String>,
 }
 
 #[derive(Args)]
-struct SwitchArguments {
+pub(super) struct SwitchArguments {
     /// Pause of writes after which the command gives up, and lets them continue where they were.
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
     timeout: Duration,
@@ -129,21 +138,41 @@ impl From<SwitchArguments> for SwitchOptions {
 
 /// Runs the command. A signal makes it fail at its next wait, so that it can end a pause of writes.
 pub async fn run(arguments: ImportArguments, matches: &ArgMatches, output: Output) -> Result<(), String> {
-    if arguments.command.is_some()
-        && let Some(option) = START_OPTIONS.iter().find(|option| is_on_command_line(matches, option))
+    refuse_with_subcommand(&START_OPTIONS, matches)?;
+    let direction = Direction::Import;
+    let pauses_writes = matches!(arguments.command, Some(ImportCommand::Cutover { .. } | ImportCommand::Rollback(_)));
+    let context = Context {
+        direction,
+        source: address(
+            direction,
+            "from",
+            arguments.from.as_deref(),
+            arguments.from_password_file.as_deref(),
+            matches,
+        )?,
+        target: address(direction, "to", arguments.to.as_deref(), arguments.to_password_file.as_deref(), matches)?,
+        interrupt: interrupt_at_signals(pauses_writes)?,
+        report,
+    };
+    tokio::task::spawn_blocking(move || execute(arguments, &context, output)).await.map_err(message)?
+}
+
+/// Fails if one of these options is given together with a subcommand.
+pub(super) fn refuse_with_subcommand(options: &[&str], matches: &ArgMatches) -> Result<(), String> {
+    if matches.subcommand().is_some()
+        && let Some(option) = options.iter().find(|option| is_on_command_line(matches, option))
     {
         return Err(format!("--{} cannot be used with a subcommand", option.replace('_', "-")));
     }
+    Ok(())
+}
+
+/// An interrupt that the signals for ending a process raise.
+pub(super) fn interrupt_at_signals(pauses_writes: bool) -> Result<Arc<Interrupt>, String> {
     let interrupt = Arc::new(Interrupt::default());
-    let context = Context {
-        source: address("from", arguments.from.as_deref(), arguments.from_password_file.as_deref(), matches)?,
-        target: address("to", arguments.to.as_deref(), arguments.to_password_file.as_deref(), matches)?,
-        interrupt: interrupt.clone(),
-        report,
-    };
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
     // The other commands may run under nohup.
-    if matches!(arguments.command, Some(ImportCommand::Cutover { .. } | ImportCommand::Rollback(_))) {
+    if pauses_writes {
         kinds.push(SignalKind::hangup());
     }
     for kind in kinds {
@@ -153,20 +182,21 @@ pub async fn run(arguments: ImportArguments, matches: &ArgMatches, output: Outpu
             interrupt.raise(InterruptReason::UserCancel);
         });
     }
-    tokio::task::spawn_blocking(move || execute(arguments, &context, output)).await.map_err(message)?
+    Ok(interrupt)
 }
 
 fn is_on_command_line(matches: &ArgMatches, option: &str) -> bool {
     matches.value_source(option) == Some(ValueSource::CommandLine)
 }
 
-fn address(
+pub(super) fn address(
+    direction: Direction,
     option: &str,
     text: Option<&str>,
     password_file: Option<&Path>,
     matches: &ArgMatches,
 ) -> Result<Address, String> {
-    let variable = format!("ALLUVIUM_IMPORT_{}", option.to_uppercase());
+    let variable = format!("alluvium_{direction}_{option}").to_uppercase();
     let address = Address::parse(text.ok_or_else(|| format!("give --{option} or {variable}"))?).map_err(explain)?;
     match (address.get("password"), password_file) {
         (Some(_), _) if is_on_command_line(matches, option) => Err(format!(
@@ -181,27 +211,19 @@ fn address(
 }
 
 /// Prints a line about progress. A closed terminal must not end the command while writes pause.
-fn report(line: &str) {
+pub(super) fn report(line: &str) {
     let _ = writeln!(std::io::stderr(), "{}", printable(line));
 }
 
-fn explain(error: SqlError) -> String {
+pub(super) fn explain(error: SqlError) -> String {
     error.message().lines().map(printable).collect::<Vec<_>>().join("\n")
 }
 
 fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Result<(), String> {
     let done = |result: Value, text: &str| output.show(&result, |_| println!("{text}"));
-    let switched = |pause: Option<Duration>, text: &str| {
-        let pause_ms = pause.map(|pause| pause.as_millis() as u64);
-        let pause = pause_ms.map(|pause_ms| format!(" They paused for {pause_ms} ms.")).unwrap_or_default();
-        done(json!({ "pause_ms": pause_ms }), &format!("{text}{pause}"));
-    };
     let options = StartOptions {
         jobs: arguments.jobs,
-        unkeyed: arguments.unkeyed.map(|choice| match choice {
-            UnkeyedArgument::Full => Unkeyed::Full,
-            UnkeyedArgument::Copy => Unkeyed::Copy,
-        }),
+        unkeyed: arguments.unkeyed.map(Into::into),
         skips_unsupported: arguments.skip_unsupported,
         accepts_schema: arguments.accept_schema,
         follows_ddl: arguments.follow_ddl,
@@ -209,13 +231,7 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
         trusted_roles: arguments.trust_role,
     };
     match arguments.command {
-        None if arguments.check => {
-            let findings = alluvium_import::check(context, &options).map_err(explain)?;
-            findings.iter().for_each(|finding| output.note(printable(&finding.to_string())));
-            output.finish(&json!({ "findings": findings }));
-            options.accept(&findings).map_err(explain)?;
-            output.note("The import can begin.");
-        }
+        None if arguments.check => check(context, &options, output)?,
         None => {
             alluvium_import::start(context, &options).map_err(explain)?;
             done(
@@ -231,11 +247,11 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
         Some(ImportCommand::Cutover { keep_source_current, target_route, trust_role, switch }) => {
             let way_back = keep_source_current.then_some(target_route.as_deref().unwrap_or_default());
             let pause = alluvium_import::cut_over(context, &switch.into(), way_back, &trust_role).map_err(explain)?;
-            switched(pause, "Alluvium takes the writes.");
+            print_switch(pause, "Alluvium takes the writes.", output);
         }
         Some(ImportCommand::Rollback(switch)) => {
             let pause = alluvium_import::roll_back(context, &switch.into()).map_err(explain)?;
-            switched(pause, "The source takes the writes again.");
+            print_switch(pause, "The source takes the writes again.", output);
         }
         Some(ImportCommand::Finish) => {
             alluvium_import::finish(context).map_err(explain)?;
@@ -249,7 +265,22 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
     Ok(())
 }
 
-fn verify(context: &Context, output: Output) -> Result<(), String> {
+pub(super) fn check(context: &Context, options: &StartOptions, output: Output) -> Result<(), String> {
+    let findings = alluvium_import::check(context, options).map_err(explain)?;
+    findings.iter().for_each(|finding| output.note(printable(&finding.to_string())));
+    output.finish(&json!({ "findings": findings }));
+    options.accept(&findings).map_err(explain)?;
+    output.note(format!("The {} can begin.", context.direction));
+    Ok(())
+}
+
+pub(super) fn print_switch(pause: Option<Duration>, text: &str, output: Output) {
+    let pause_ms = pause.map(|pause| pause.as_millis() as u64);
+    let pause = pause_ms.map(|pause_ms| format!(" They paused for {pause_ms} ms.")).unwrap_or_default();
+    output.show(&json!({ "pause_ms": pause_ms }), |_| println!("{text}{pause}"));
+}
+
+pub(super) fn verify(context: &Context, output: Output) -> Result<(), String> {
     let verification = alluvium_import::verify(context).map_err(explain)?;
     for table in &verification.unstreamed {
         output.note(printable(&format!("{table}: not compared, because it is copied while writes pause")));
@@ -265,7 +296,7 @@ fn verify(context: &Context, output: Output) -> Result<(), String> {
     Ok(())
 }
 
-fn copy(context: &Context, arguments: &CopyArguments, output: Output) -> Result<(), String> {
+pub(super) fn copy(context: &Context, arguments: &CopyArguments, output: Output) -> Result<(), String> {
     let tables = alluvium_import::copy(context, &arguments.tables).map_err(explain)?;
     for table in &tables {
         output.note(printable(&format!("{table} has been copied again, and its rows are equal.")));
@@ -274,7 +305,7 @@ fn copy(context: &Context, arguments: &CopyArguments, output: Output) -> Result<
     Ok(())
 }
 
-fn print_status(status: &Value) {
+pub(super) fn print_status(status: &Value) {
     for (name, value) in status.as_object().into_iter().flatten() {
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         for value in values.iter().filter(|value| !value.is_null()) {

@@ -8,6 +8,7 @@ mod branch;
 mod console;
 mod disaster_recovery;
 mod encryption;
+mod export;
 mod import;
 mod instance;
 mod log;
@@ -33,7 +34,8 @@ use self::output::Output;
 use crate::process::shell;
 
 /// The commands without `--api`.
-const OFFLINE: &[&str] = &["import", "secrets", "certificates", "prepare-store", "encryption", "promote", "switchover"];
+const OFFLINE: &[&str] =
+    &["import", "export", "secrets", "certificates", "prepare-store", "encryption", "promote", "switchover"];
 
 /// The sections of `alluvium ctl --help`.
 const SUBJECTS: &[(&str, &[&str])] = &[
@@ -129,6 +131,11 @@ enum CtlCommand {
     /// Without a subcommand, it checks the source, copies it, and returns once Alluvium follows its changes. Repeat any command to
     /// resume it. It connects to both databases, so it has no --api. It needs pg_dump of the source's version or later.
     Import(Box<import::ImportArguments>),
+    /// Moves a running database from Alluvium to PostgreSQL.
+    ///
+    /// Without a subcommand, it checks the database, copies it, and returns once PostgreSQL follows its changes. Repeat any command to
+    /// resume it. It connects to both databases, so it has no --api. It needs pg_dump of version 15 or later.
+    Export(Box<export::ExportArguments>),
     /// Generates the passwords and tokens of a new cluster.
     ///
     /// It runs before the cluster exists, so it has no --api. Existing files are kept.
@@ -225,6 +232,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Log(command) => log::run(command, &api().await?).await,
         CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, output).await,
         CtlCommand::Import(arguments) => import::run(*arguments, matches, output).await,
+        CtlCommand::Export(arguments) => export::run(*arguments, matches, output).await,
         CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output).await,
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,

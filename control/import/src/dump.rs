@@ -155,7 +155,7 @@ pub(crate) fn require_unchanged(before: &BTreeMap<String, String>, definitions: 
         return Ok(());
     }
     Err(failure(format!(
-        "the schema of the source has changed:\n  {}\nMake the same changes at the target, and run `import --accept-schema`.",
+        "the schema of the source has changed:\n  {}\nMake the same changes at the target, and run `import --accept-schema` or `export --accept-schema`.",
         changes.join("\n  ")
     )))
 }

@@ -24,7 +24,7 @@ const GRACE: Duration = Duration::from_millis(100);
 const REFUSAL: &str = "
     IF pg_catalog.current_setting('alluvium_import.bypass', true) IS DISTINCT FROM 'on'
         AND (TG_OP <> 'TRUNCATE' OR pg_catalog.current_setting('session_replication_role') <> 'replica') THEN
-        RAISE read_only_sql_transaction USING MESSAGE = 'this database was made read-only by alluvium ctl import';
+        RAISE read_only_sql_transaction USING MESSAGE = 'this database was made read-only by alluvium ctl import or export';
     ELSIF current_setting('alluvium_import.bypass', true) = 'on' AND current_setting('application_name') !~ '^alluvium_import_' THEN
         PERFORM nextval('alluvium_import.bypasses');
     END IF;";

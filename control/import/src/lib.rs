@@ -1,4 +1,5 @@
 //! `alluvium ctl import`: moves a running PostgreSQL database, the *source*, into Alluvium, the *target*, and back.
+//! `alluvium ctl export` takes the same steps with Alluvium as the source, and has no way back (`control/import/src/commands/export/mod.rs`).
 //!
 //! It is a client of both servers. A subscription moves the rows, so they keep flowing while no command runs.
 //!
@@ -15,7 +16,7 @@
 //!   (`control/import/src/evidence.rs`). The user can waive this.
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
-//! - Each definition of the source is created as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
+//! - An import creates each definition as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
 //! - No row is copied if it could run a role's code with rights that the role lacks, unless the user has named that role
 //!   (`control/import/src/sql/foreign_code.sql`).
 //! - No password is in the state, in a message, or in the arguments of a process.
@@ -43,6 +44,8 @@ use std::sync::Arc;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 
+use crate::server::{Server, Side};
+
 pub use address::Address;
 pub use commands::check::{Finding, Level, check};
 pub use commands::copy::copy;
@@ -53,11 +56,28 @@ pub use commands::switch::{SwitchOptions, cut_over, roll_back};
 pub use commands::verify::{Difference, Verification, verify};
 pub use state::{STATE_DATABASE, Step};
 
+/// The direction of a move. It is displayed as the name of its command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// From PostgreSQL to Alluvium.
+    Import,
+    /// From Alluvium to PostgreSQL.
+    Export,
+}
+
+impl std::fmt::Display for Direction {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(if *self == Self::Import { "import" } else { "export" })
+    }
+}
+
 /// The environment of a command.
 pub struct Context {
-    /// The database in PostgreSQL.
+    /// It decides which side is Alluvium. The role there must be a superuser.
+    pub direction: Direction,
+    /// The database that is moved.
     pub source: Address,
-    /// The database in Alluvium, with a superuser.
+    /// The new database.
     pub target: Address,
     /// Raising it makes the command fail at its next wait.
     pub interrupt: Arc<Interrupt>,
@@ -66,6 +86,25 @@ pub struct Context {
 }
 
 impl Context {
+    /// The side that is Alluvium.
+    fn alluvium(&self) -> Side {
+        if self.direction == Direction::Import { Side::Target } else { Side::Source }
+    }
+
+    fn address(&self, side: Side) -> &Address {
+        if side == Side::Source { &self.source } else { &self.target }
+    }
+
+    /// Fails unless a server is of the kind that its side needs.
+    fn require_kind(&self, server: &Server) -> Result<(), SqlError> {
+        let is_alluvium = server.side == self.alluvium();
+        if server.is_alluvium == is_alluvium {
+            return Ok(());
+        }
+        let kind = if is_alluvium { "Alluvium" } else { "PostgreSQL" };
+        Err(failure(format!("the {} of an {} must be {kind}", server.side, self.direction)))
+    }
+
     fn say(&self, message: impl AsRef<str>) {
         (self.report)(message.as_ref());
     }

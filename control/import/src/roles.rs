@@ -59,7 +59,7 @@ impl Globals {
         let catalog = if has_passwords { "pg_authid" } else { "pg_roles" };
         let mut globals = Self::default();
         for row in source.rows(&format!(
-            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil FROM {catalog} WHERE rolname !~ '^pg_'"
+            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil FROM {catalog} WHERE rolname !~ '^(pg|alluvium_import)_'"
         ))? {
             let (name, stored) = (row.text(0)?, row.optional(2)?);
             let (label, alter) = (format!("ROLE {name}"), format!("ALTER ROLE {}", escape_identifier(name)));
@@ -164,6 +164,9 @@ pub(crate) fn synchronize(
         state.plan.globals.entry(label.clone()).or_insert_with(|| records[label].clone()).hash.clear();
     }
     state.enter(state.step)?;
+    if !target.is_alluvium {
+        target.stop_logging()?;
+    }
     apply(context, target, &changed, &old, &definitions)?;
     // The check has reported on the first ones.
     if !old.is_empty() {

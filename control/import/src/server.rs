@@ -99,8 +99,8 @@ impl Server {
         };
         server.version = server.value::<u32>("SHOW server_version_num")? / 10_000;
         let is_alluvium = server.value::<String>("SELECT pg_catalog.version()")?.contains("Alluvium");
-        if server.version < 14 || is_alluvium != (side == Side::Target) {
-            return Err(failure("the source must be PostgreSQL 14 or later, and the target Alluvium"));
+        if server.version < 14 {
+            return Err(failure(format!("the {side} is older than PostgreSQL 14")));
         }
         server.is_alluvium = is_alluvium;
         server.run(SETTINGS)?;
@@ -109,7 +109,7 @@ impl Server {
         }
         server.is_replica = server.run_if_permitted("SET session_replication_role = replica")?;
         if is_alluvium && !server.is_replica {
-            return Err(failure("the role at the target must be a superuser"));
+            return Err(failure(format!("the role at the {side} must be a superuser")));
         }
         if is_alluvium {
             // An imported event trigger that is enabled as ALWAYS would run its function as the importing role.

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::Evidence;
 use crate::roles::Applied;
 use crate::server::{Server, Side};
-use crate::{Context, failure};
+use crate::{Context, Direction, failure};
 
-/// The database with the table `public.imports`, which `control/import/src/sql/state.sql` defines.
+/// Alluvium's database with the tables `imports` and `exports`, which `control/import/src/sql/state.sql` defines.
 pub const STATE_DATABASE: &str = "alluvium_import";
 
 /// The stage of an import.
@@ -55,6 +55,8 @@ impl std::fmt::Display for Step {
 pub(crate) struct Plan {
     /// The source's system identifier, and the OID of its database.
     pub source_identity: String,
+    /// The identity of the target of an export. That of an import needs none, because it holds the state.
+    pub target_identity: Option<String>,
     /// The options of CREATE DATABASE; `None` if the database must survive an abort.
     pub database_options: Option<String>,
     /// The labels of the definitions that follow the copy.
@@ -88,7 +90,9 @@ pub(crate) struct Plan {
 /// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.
 pub(crate) struct Registry {
     pub server: Server,
-    /// The name of the imported database, as a literal.
+    /// It names the table.
+    direction: Direction,
+    /// The name of the moved database on this server, as a literal.
     key: String,
 }
 
@@ -102,20 +106,25 @@ pub(crate) struct State {
 }
 
 impl Registry {
-    fn connect(context: &Context, database: &str) -> Result<Self> {
-        let server = Server::connect(Side::Target, &context.target.with("dbname", database), &Arc::default())?;
-        Ok(Self { server, key: escape_literal(context.target.database()) })
+    fn connect(context: &Context, side: Side, database: &str) -> Result<Self> {
+        let address = context.address(side);
+        let server = Server::connect(side, &address.with("dbname", database), &Arc::default())?;
+        context.require_kind(&server)?;
+        Ok(Self { server, direction: context.direction, key: escape_literal(address.database()) })
     }
 
-    /// Connects to the database `postgres`, for work that must leave nothing behind. It has a lock of its own, and no table.
+    /// Connects to the target's database `postgres`, for work that must leave nothing behind. It has a lock of its own, and no table.
     pub fn without_state(context: &Context) -> Result<Self> {
-        Self::connect(context, "postgres")
+        Self::connect(context, Side::Target, "postgres")
     }
 
     /// Connects without the lock.
     pub fn open(context: &Context) -> Result<Self> {
-        let mut registry = Self::connect(context, STATE_DATABASE).map_err(|error| match error.state() {
-            SqlState::INVALID_CATALOG_NAME => SqlError::new(error.state(), "there is no import at the target"),
+        let side = context.alluvium();
+        let mut registry = Self::connect(context, side, STATE_DATABASE).map_err(|error| match error.state() {
+            SqlState::INVALID_CATALOG_NAME => {
+                SqlError::new(error.state(), format!("there is no {} at the {side}", context.direction))
+            }
             _ => error,
         })?;
         // The owner of the database could forge plans, and have its functions run by this session.
@@ -141,7 +150,7 @@ impl Registry {
     pub fn create(context: &Context) -> Result<Self> {
         let mut registry = match Self::open(context) {
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {
-                let mut server = Self::without_state(context)?.server;
+                let mut server = Self::connect(context, context.alluvium(), "postgres")?.server;
                 let created = server.run(&format!("CREATE DATABASE {STATE_DATABASE} TEMPLATE template0"));
                 // Another command may have been first.
                 Self::open(context).map_err(|error| created.err().unwrap_or(error))?
@@ -161,7 +170,7 @@ impl Registry {
         let lock = format!("SELECT pg_advisory_lock(hashtextextended({}, 0))", self.key);
         match self.server.run(&format!("BEGIN; SET LOCAL lock_timeout = '2s'; {lock}; COMMIT")) {
             Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => {
-                Err(failure("another command is working on this import"))
+                Err(failure(format!("another command is working on this {}", self.direction)))
             }
             outcome => outcome.map(|()| self),
         }
@@ -169,12 +178,17 @@ impl Registry {
 
     /// A query for columns of the import's row.
     pub fn select(&self, columns: &str) -> String {
-        format!("SELECT {columns} FROM public.imports WHERE database = {}", self.key)
+        format!("SELECT {columns} FROM public.{}s WHERE database = {}", self.direction, self.key)
     }
 
     fn has_import(&mut self) -> Result<bool> {
         let query = self.select("1");
         self.server.exists(&query)
+    }
+
+    /// The system identifier of the server, and the name of the moved database, which need not exist yet.
+    pub fn identity(&mut self) -> Result<String> {
+        self.server.value(&format!("SELECT system_identifier || '/' || {} FROM pg_control_system()", self.key))
     }
 
     pub fn has_database(&mut self) -> Result<bool> {
@@ -185,8 +199,9 @@ impl Registry {
     pub fn insert(&mut self, context: &Context, plan: &Plan, estimated_rows: u64) -> Result<()> {
         let name = format!("alluvium_import_{:.12}", self.server.random_text()?);
         self.server.run(&format!(
-            "INSERT INTO public.imports (database, name, source, step, estimated_rows, plan)
+            "INSERT INTO public.{}s (database, name, source, step, estimated_rows, plan)
              VALUES ({}, '{name}', {}, '{}', {estimated_rows}, {})",
+            self.direction,
             self.key,
             escape_literal(&context.source.location()),
             Step::Schema,
@@ -197,7 +212,7 @@ impl Registry {
     pub fn load(mut self) -> Result<State> {
         let query = self.select("name, to_json(step), estimated_rows, plan");
         let row = self.server.rows(&query)?.pop();
-        let row = row.ok_or_else(|| failure(format!("there is no import into database {}", self.key)))?;
+        let row = row.ok_or_else(|| failure(format!("there is no {} for database {}", self.direction, self.key)))?;
         let damaged = |error: serde_json::Error| failure(format!("the state of the import cannot be read: {error}"));
         Ok(State {
             registry: self,
@@ -229,15 +244,16 @@ impl State {
     pub fn run<T>(mut self, steps: &[Step], command: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if !steps.contains(&self.step) {
             let next = match self.step {
-                Step::Schema | Step::Copying | Step::Indexing => "repeat `import`, or run `abort`",
+                Step::Schema | Step::Copying | Step::Indexing => "repeat its first command, or run `abort`",
                 Step::Following => "run `cutover` or `abort`",
                 Step::CuttingOver => "repeat `cutover`",
-                Step::CutOver => "run `finish` or `rollback`",
+                Step::CutOver if self.plan.has_way_back => "run `finish` or `rollback`",
+                Step::CutOver => "run `finish`",
                 Step::RollingBack => "repeat `rollback`",
                 Step::RolledBack | Step::Aborting => "run `abort`",
                 Step::Finishing => "repeat `finish`",
             };
-            return Err(failure(format!("the import is in step {}: {next}", self.step)));
+            return Err(failure(format!("the {} is in step {}: {next}", self.registry.direction, self.step)));
         }
         self.update("error = NULL")?;
         command(&mut self).inspect_err(|error| {
@@ -253,13 +269,23 @@ impl State {
     }
 
     pub fn update(&mut self, assignments: &str) -> Result<()> {
-        let Registry { server, key } = &mut self.registry;
-        server.run(&format!("UPDATE public.imports SET {assignments}, updated_at = now() WHERE database = {key}"))
+        let Registry { server, direction, key } = &mut self.registry;
+        server.run(&format!("UPDATE public.{direction}s SET {assignments}, updated_at = now() WHERE database = {key}"))
+    }
+
+    /// Runs `work` in a session of the target outside its database, which can so be created or dropped.
+    pub fn beside_target<T>(&mut self, context: &Context, work: impl FnOnce(&mut Registry) -> Result<T>) -> Result<T> {
+        let Some(identity) = &self.plan.target_identity else { return work(&mut self.registry) };
+        let mut target = Registry::without_state(context)?;
+        if target.identity()? != *identity {
+            return Err(failure(format!("{} is not the target of this export", context.target.location())));
+        }
+        work(&mut target)
     }
 
     pub fn delete(&mut self) -> Result<()> {
-        let Registry { server, key } = &mut self.registry;
-        server.run(&format!("DELETE FROM public.imports WHERE database = {key}"))
+        let Registry { server, direction, key } = &mut self.registry;
+        server.run(&format!("DELETE FROM public.{direction}s WHERE database = {key}"))
     }
 
     /// Withdraws the verification. It is stored with the next step.

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use alluvium_base::error::{Result, SqlState};
 use alluvium_storage::Lsn;
-use postgres_protocol::escape::escape_literal;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::password::scram_sha_256;
 
 use crate::layout::with_relations;
 use crate::progress::{self, Meter};
-use crate::server::{PATIENCE, POLL_INTERVAL, Server, Side};
-use crate::{Context, failure, now};
+use crate::server::{PATIENCE, POLL_INTERVAL, Server};
+use crate::{Address, Context, failure, now};
 
 /// The error of a row of `alluvium_subscriptions`, or NULL.
 pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error_detail, 'table ' || error_table,
@@ -52,11 +53,24 @@ impl Stream<'_> {
             return Ok(());
         }
         if self.carries_ddl {
-            let options = if self.from.side == Side::Target { "WITH (ddl)" } else { "" };
+            let options = if self.from.is_alluvium { "WITH (ddl)" } else { "" };
             return self.from.run(&format!("CREATE PUBLICATION {name} FOR ALL TABLES {options}"));
         }
         let list = tables.iter().map(|table| format!("ONLY {table}")).collect::<Vec<_>>().join(", ");
         self.from.run(&format!("CREATE PUBLICATION {name} {} {list}", if list.is_empty() { "" } else { "FOR TABLE" }))
+    }
+
+    /// Creates the role as which PostgreSQL connects to Alluvium at `publisher`, and returns its address. PostgreSQL stores that
+    /// address, so it must never get the superuser's password.
+    pub fn create_reader(&mut self, publisher: &Address) -> Result<Address> {
+        let role = &self.name;
+        let password = self.from.random_text()?;
+        self.from.run(&format!(
+            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD {}; GRANT CONNECT ON DATABASE {} TO {role}",
+            escape_literal(&scram_sha_256(password.as_bytes())),
+            escape_identifier(publisher.database())
+        ))?;
+        Ok(publisher.with("user", role).with("password", &password).with("sslcert", "").with("sslkey", ""))
     }
 
     /// Creates the subscription, unless it exists.
@@ -136,7 +150,7 @@ impl Stream<'_> {
     /// Waits until the subscriber has committed all that is committed now.
     pub fn drain(&mut self) -> Result<()> {
         // PostgreSQL commits each transaction before it reads the next message.
-        if self.to.side == Side::Source {
+        if !self.to.is_alluvium {
             return self.catch_up().map(drop);
         }
         self.hold(None)?;
@@ -159,7 +173,7 @@ impl Stream<'_> {
     fn position(&mut self) -> Result<Lsn> {
         let message = "SELECT pg_logical_emit_message(true, 'alluvium_import', '')";
         // Alluvium releases locks before a commit is durable, and reports its position only afterwards.
-        if self.from.side == Side::Target {
+        if self.from.is_alluvium {
             self.from.run(message)?;
         }
         self.from.value(message)
@@ -168,12 +182,12 @@ impl Stream<'_> {
     /// Looks at the subscription. Fails at a new error that a retry cannot resolve, or if it has not worked for [`PATIENCE`].
     fn observe(&mut self, watch: &mut Watch) -> Result<()> {
         let (name, side) = (&self.name, self.to.side);
-        let columns = match side {
-            Side::Target => format!(
+        let columns = match self.to.is_alluvium {
+            true => format!(
                 "coalesce(greatest(received_lsn, applied_lsn), '0/0'), errors, state, coalesce({ERROR_TEXT}, state)
                  FROM alluvium_subscriptions"
             ),
-            Side::Source => {
+            false => {
                 "coalesce(latest_end_lsn, '0/0'), 0,
                      CASE WHEN last_msg_receipt_time > now() - interval '1s' AND backend_start < now() - interval '10s'
                          THEN 'streaming' ELSE 'failed' END, 'see the log of that server'
@@ -211,6 +225,15 @@ pub(crate) fn copy_progress(target: &mut Server, name: &str) -> Result<[u64; 4]>
     Ok([row.parse(0)?, row.parse(1)?, row.parse(2)?, row.parse(3)?])
 }
 
+/// The copied tables and all tables of a subscription of PostgreSQL, which does not count their rows.
+pub(crate) fn ready_tables(subscriber: &mut Server, name: &str) -> Result<[u64; 2]> {
+    let row = subscriber.row(&format!(
+        "SELECT count(*) FILTER (WHERE srsubstate = 'r'), count(*)
+         FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subname = '{name}'"
+    ))?;
+    Ok([row.parse(0)?, row.parse(1)?])
+}
+
 /// The bytes of log that a slot's consumer has yet to confirm, and those that the slot retains.
 pub(crate) fn slot_lag(publisher: &mut Server, name: &str) -> Result<Option<(u64, u64)>> {
     let rows = publisher.rows(&format!(
@@ -220,7 +243,7 @@ pub(crate) fn slot_lag(publisher: &mut Server, name: &str) -> Result<Option<(u64
     rows.first().map(|row| Ok((row.parse(0)?, row.parse(1)?))).transpose()
 }
 
-fn has_subscription(subscriber: &mut Server, name: &str) -> Result<bool> {
+pub(crate) fn has_subscription(subscriber: &mut Server, name: &str) -> Result<bool> {
     subscriber.exists(&format!("SELECT 1 FROM pg_subscription WHERE subname = '{name}'"))
 }
 

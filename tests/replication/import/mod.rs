@@ -2,6 +2,7 @@
 
 mod check;
 mod ddl;
+mod export;
 mod globals;
 mod load;
 mod migrations;
@@ -24,6 +25,8 @@ const BYPASS: &str = "SET default_transaction_read_only = off; SET alluvium_impo
 
 /// A PostgreSQL with the application of `schema.sql`, and an empty Alluvium.
 struct Move {
+    /// The subcommand of `ctl`: `import` or `export`.
+    direction: &'static str,
     source: SocketAddr,
     target: SocketAddr,
     /// The importing role at the source.
@@ -36,6 +39,11 @@ struct Move {
 
 impl Move {
     fn new(role: &'static str, database: &'static str) -> Move {
+        Move::in_direction("import", role, database)
+    }
+
+    /// For an export, the application is in Alluvium, and PostgreSQL is empty.
+    fn in_direction(direction: &'static str, role: &'static str, database: &'static str) -> Move {
         let directory = tempfile::tempdir().expect("a temporary directory");
         // Asynchronous commits stay unflushed, and so out of the stream, for a long time.
         let settings = [
@@ -45,20 +53,22 @@ impl Move {
             "wal_retrieve_retry_interval=100ms",
         ];
         let (peer, program) = (Postgres::start_with(&peer_programs(), &settings), Program::start(directory.path()));
-        let (source, target) = (peer.address, program.address);
+        let (source, target) =
+            if direction == "import" { (peer.address, program.address) } else { (program.address, peer.address) };
         run(source, include_str!("schema.sql"));
-        Move { source, target, role, database, _servers: (peer, program), _directory: directory }
+        Move { direction, source, target, role, database, _servers: (peer, program), _directory: directory }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let password = PASSWORD.replace(' ', "%20");
+        let variable = |option: &str| format!("alluvium_{}_{option}", self.direction).to_uppercase();
         let mut command = Command::new(binary());
         command
-            .args(["ctl", "import"])
+            .args(["ctl", self.direction])
             .args(arguments)
             .env("PATH", format!("{}:/usr/bin:/bin", peer_programs().display()))
-            .env("ALLUVIUM_IMPORT_FROM", format!("postgres://{}:{password}@{}/postgres", self.role, self.source))
-            .env("ALLUVIUM_IMPORT_TO", format!("postgres://postgres:{password}@{}/{}", self.target, self.database));
+            .env(variable("from"), format!("postgres://{}:{password}@{}/postgres", self.role, self.source))
+            .env(variable("to"), format!("postgres://postgres:{password}@{}/{}", self.target, self.database));
         command
     }
 

@@ -9,7 +9,7 @@ use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
 use crate::layout::{SourceTable, with_relations};
 use crate::server::{Server, Side};
 use crate::state::{Plan, Registry};
-use crate::{Context, StartOptions, Unkeyed, ddl, dump, failure, jobs, roles, schema};
+use crate::{Context, Direction, StartOptions, Unkeyed, ddl, dump, failure, jobs, roles, schema};
 
 /// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
@@ -61,16 +61,16 @@ impl std::fmt::Display for Finding {
 /// Lists the findings for an import with these options. [`StartOptions::accept`] judges them.
 pub fn check(context: &Context, options: &StartOptions) -> Result<Vec<Finding>> {
     if Registry::has_begun(context)? {
-        return Err(failure("this import has already begun: see `import status`"));
+        return Err(failure(format!("this {0} has already begun: see `{0} status`", context.direction)));
     }
     Ok(Check::run(context, options)?.findings)
 }
 
 /// The results of a check.
 pub(super) struct Check<'a> {
-    context: &'a Context,
-    options: &'a StartOptions,
-    source: Server,
+    pub context: &'a Context,
+    pub options: &'a StartOptions,
+    pub source: Server,
     pub findings: Vec<Finding>,
     pub plan: Plan,
     pub estimated_rows: u64,
@@ -84,6 +84,10 @@ impl<'a> Check<'a> {
         let (source_identity, skips_large_objects) = (source.value(SOURCE_IDENTITY)?, source.exists(LARGE_OBJECTS)?);
         let plan = Plan { source_identity, skips_large_objects, follows_ddl: options.follows_ddl, ..Plan::default() };
         let mut check = Self { context, options, source, findings: Vec::new(), plan, estimated_rows: 0 };
+        context.require_kind(&check.source)?;
+        if context.direction == Direction::Export {
+            return check.of_export(&mut registry);
+        }
         check.catalogs()?;
         check.replication()?;
         check.long_keys()?;
@@ -106,7 +110,7 @@ impl<'a> Check<'a> {
         Ok(check)
     }
 
-    fn add(&mut self, level: Level, object: &str, message: &str) {
+    pub fn add(&mut self, level: Level, object: &str, message: &str) {
         self.findings.push(Finding::new(level, object, message));
     }
 
@@ -165,7 +169,7 @@ impl<'a> Check<'a> {
     }
 
     /// Checks the target's database, or plans its creation. Returns the locale that it will have.
-    fn database(&mut self, registry: &mut Registry) -> Result<String> {
+    pub fn database(&mut self, registry: &mut Registry) -> Result<String> {
         let wanted: String = self.source.value(LOCALE)?;
         if !registry.has_database()? {
             self.plan.database_options = Some(wanted.clone());
@@ -190,7 +194,7 @@ impl<'a> Check<'a> {
         Ok(present)
     }
 
-    fn create_scratch(&mut self, server: &mut Server, name: &str, locale: &str) -> Result<()> {
+    pub fn create_scratch(&mut self, server: &mut Server, name: &str, locale: &str) -> Result<()> {
         let create = format!("CREATE DATABASE {name} TEMPLATE template0");
         if let Err(error) = server.run(&format!("{create} {locale}")) {
             self.add(Level::Error, "locale", &format!("{}; create the database yourself", error.message()));
@@ -266,7 +270,7 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    fn tables(&mut self) -> Result<()> {
+    pub fn tables(&mut self) -> Result<()> {
         // This also reports a table that was created after the dump.
         for name in self.plan.left_out.clone() {
             self.add(Level::Unsupported, &name, "was not created on trial, so its data is not imported");

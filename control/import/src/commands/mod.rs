@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod copy;
+mod export;
 mod proof;
 pub mod remove;
 pub mod start;
@@ -14,7 +15,7 @@ use alluvium_base::error::Result;
 use crate::dump::{self, Definition};
 use crate::layout::Layout;
 use crate::server::{Server, Side};
-use crate::state::State;
+use crate::state::{Registry, State};
 use crate::stream::Stream;
 use crate::{Context, Step, failure, roles};
 
@@ -33,6 +34,9 @@ struct Import<'a> {
 impl<'a> Import<'a> {
     fn connect(context: &'a Context, state: &'a mut State) -> Result<Self> {
         let source = claim_source(context, state)?;
+        if !state.beside_target(context, Registry::has_database)? {
+            return Err(failure(format!("{} does not exist", context.target.location())));
+        }
         let target = Server::claim(Side::Target, &context.target, &state.name, &context.interrupt)?;
         Ok(Self { context, state, source, target })
     }
@@ -80,7 +84,7 @@ impl<'a> Import<'a> {
 fn claim_source(context: &Context, state: &State) -> Result<Server> {
     let mut source = Server::claim(Side::Source, &context.source, &state.name, &context.interrupt)?;
     if source.value::<String>(SOURCE_IDENTITY)? != state.plan.source_identity {
-        return Err(failure(format!("{} is not the source of this import", context.source.location())));
+        return Err(failure(format!("{} is not the source of this {}", context.source.location(), context.direction)));
     }
     Ok(source)
 }

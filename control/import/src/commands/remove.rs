@@ -34,7 +34,7 @@ pub fn abort(context: &Context) -> Result<()> {
             state.plan.database_options = None;
         }
         state.enter(Step::Aborting)?;
-        context.say("removing the import");
+        context.say(format!("removing the {}", context.direction));
         remove_streams(state, &mut source, target.as_mut())?;
         if fence::exists(&mut source, &state.name)? {
             fence::remove(&mut source)?;
@@ -42,7 +42,8 @@ pub fn abort(context: &Context) -> Result<()> {
         let database = escape_identifier(context.target.database());
         if state.plan.database_options.is_some() {
             drop(target);
-            state.registry.server.run(&format!("DROP DATABASE IF EXISTS {database} WITH (FORCE)"))?;
+            let statement = format!("DROP DATABASE IF EXISTS {database} WITH (FORCE)");
+            state.beside_target(context, |target| target.server.run(&statement))?;
         } else if let Some(target) = &mut target {
             // After a rollback, a client that has not moved back must not be able to write.
             if !state.plan.has_way_back && fence::exists(target, &state.name)? {
@@ -59,7 +60,7 @@ pub fn finish(context: &Context) -> Result<()> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::Finishing], |state| {
         let (mut source, mut target) = (claim_source(context, state)?, claim_target(context, state)?);
         state.enter(Step::Finishing)?;
-        context.say("removing the import");
+        context.say(format!("removing the {}", context.direction));
         remove_streams(state, &mut source, target.as_mut())?;
         if let Some(target) = &mut target
             && fence::exists(target, &state.name)?
@@ -72,7 +73,7 @@ pub fn finish(context: &Context) -> Result<()> {
 
 /// Connects to the target's database, if it exists.
 fn claim_target(context: &Context, state: &mut State) -> Result<Option<Server>> {
-    let exists = state.registry.has_database()?;
+    let exists = state.beside_target(context, Registry::has_database)?;
     exists.then(|| Server::claim(Side::Target, &context.target, &state.name, &context.interrupt)).transpose()
 }
 

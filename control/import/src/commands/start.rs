@@ -9,7 +9,7 @@ use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::state::Registry;
-use crate::{Context, Finding, Level, Step, ddl, failure, fence, schema, transfer};
+use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, transfer};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -70,13 +70,18 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
             return Err(failure("this import has begun without --follow-ddl"));
         }
         if state.step == Step::Schema
-            && let Some(locale) = &state.plan.database_options
-            && !state.registry.has_database()?
+            && let Some(locale) = state.plan.database_options.clone()
+            && !state.beside_target(context, Registry::has_database)?
         {
             let database = escape_identifier(context.target.database());
-            state.registry.server.run(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"))?;
+            let create = format!("CREATE DATABASE {database} TEMPLATE template0 {locale}");
+            state.beside_target(context, |target| target.server.run(&create))?;
         }
-        Import::connect(context, state)?.advance(options)
+        let mut import = Import::connect(context, state)?;
+        match context.direction {
+            Direction::Import => import.advance(options),
+            Direction::Export => import.advance_export(options),
+        }
     })
 }
 
@@ -123,7 +128,7 @@ impl Import<'_> {
         self.repair_marked_tables()
     }
 
-    fn prepare_source(&mut self) -> Result<()> {
+    pub(super) fn prepare_source(&mut self) -> Result<()> {
         if !fence::exists(&mut self.source, &self.state.name)? {
             fence::create(&mut self.source, &self.state.name)?;
         }

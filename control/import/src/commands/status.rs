@@ -85,12 +85,15 @@ impl Status {
         if lag.is_none() {
             self.problems.push(format!("slot {name} is missing or lost"));
         }
-        if to.side == Side::Source {
+        if !to.is_alluvium {
             let runs =
                 to.exists(&format!("SELECT 1 FROM pg_stat_subscription WHERE subname = '{name}' AND pid IS NOT NULL"))?;
             (self.subscription, self.retained_bytes) =
                 (Some(if runs { "streaming" } else { "failed" }.to_owned()), None);
-            self.problems.extend((!runs).then(|| "the way back is not running; see the log of the source".to_owned()));
+            self.problems
+                .extend((!runs).then(|| {
+                    format!("the subscription of the {} is not running; see the log of that server", to.side)
+                }));
         }
         let mut stream = Stream { context, name, carries_ddl: state.plan.follows_ddl, from, to };
         if matches!(state.step, Step::Following | Step::CutOver) {
@@ -122,6 +125,12 @@ impl Status {
     }
 
     fn observe_subscription(&mut self, target: &mut Server, name: &str) -> Result<()> {
+        if !target.is_alluvium {
+            if stream::has_subscription(target, name)? {
+                [self.copied_tables, self.tables] = stream::ready_tables(target, name)?.map(Some);
+            }
+            return Ok(());
+        }
         let query = format!(
             "SELECT state, {ERROR_TEXT}, nullif(missing_rows, 0) || ' changes have not found their row; run `verify`'
              FROM alluvium_subscriptions WHERE subname = '{name}'"

@@ -14,8 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError};
-use postgres_protocol::escape::{escape_identifier, escape_literal};
-use postgres_protocol::password::scram_sha_256;
 
 use super::{Import, LARGE_OBJECTS};
 use crate::layout::{Layout, with_relations};
@@ -85,12 +83,20 @@ pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
     Ok(source.version < 16 || source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?)
 }
 
-/// A message that names the owners that are not `trusted`, and would gain the rights of the importing role. The checks, indexes and
+/// A message that names the owners that are not `trusted`, and would gain the rights of the importing role.
+pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
+    let owners = untrusted_owners(source)?;
+    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
+    let risk = "roles that own or can create tables, types or code can run code as the importing role at the source";
+    Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
+}
+
+/// The roles whose code can run for a replicated row, and that lack the rights of the session's role. The checks, indexes and
 /// triggers of logged tables can reach any routine, operator, type or view, and the bodies of routines do not record which. A role that owns a
 /// schema, or may create objects in it, can later replace or overload these.
-pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
+pub(super) fn untrusted_owners(source: &mut Server) -> Result<BTreeSet<String>> {
     let membership = if source.version < 16 { "MEMBER" } else { "SET" };
-    let owners = source.names(&with_relations(&format!(
+    source.names(&with_relations(&format!(
         "SELECT DISTINCT CASE owner WHEN 0 THEN 'public' ELSE pg_get_userbyid(owner) END FROM (
              SELECT relowner, 0::oid FROM relations WHERE relkind <> 'S' AND relpersistence = 'p'
              UNION ALL SELECT relowner, relnamespace FROM pg_class WHERE relkind IN ('v', 'c')
@@ -102,10 +108,7 @@ pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) ->
                      LATERAL (SELECT nspowner UNION SELECT grantee FROM aclexplode(nspacl) WHERE privilege_type = 'CREATE') creators (role)
                  WHERE datname = current_database()) objects (owner, schema)
          WHERE NOT pg_is_other_temp_schema(schema) AND (owner = 0 OR NOT pg_has_role(owner, current_user, '{membership}'))"
-    )))?;
-    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
-    let risk = "roles that own or can create tables, types or code can run code as the importing role at the source";
-    Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
+    )))
 }
 
 /// The relations of the old side before the pause.
@@ -204,6 +207,8 @@ impl Import<'_> {
         }
         if old == Side::Source {
             self.synchronize_roles()?;
+        }
+        if old == Side::Source && self.target.is_alluvium {
             jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
         }
         if way_back.is_some() {
@@ -225,7 +230,7 @@ impl Import<'_> {
             .map_or(Ok(()), |name| Err(failure(format!("subscription {name} writes to the {old}; disable it"))))
     }
 
-    /// Creates the way back, disabled and without its slot. The source gets a role of its own, and never the superuser's password.
+    /// Creates the way back, disabled and without its slot.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
         let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
@@ -236,20 +241,13 @@ impl Import<'_> {
         }
         let context = self.context;
         let mut stream = self.stream(Side::Target);
-        let (role, password) = (stream.name.clone(), stream.from.random_text()?);
-        stream.from.run(&format!(
-            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD {}; GRANT CONNECT ON DATABASE {} TO {role}",
-            escape_literal(&scram_sha_256(password.as_bytes())),
-            escape_identifier(context.target.database())
-        ))?;
+        let address = stream.create_reader(&context.target)?;
         stream.publish(tables)?;
         stream.to.stop_logging()?;
         let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
         if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
         }
-        let address =
-            context.target.with("user", &role).with("password", &password).with("sslcert", "").with("sslkey", "");
         stream.subscribe(&address.routed(route)?.for_libpq(), &options)
     }
 
@@ -288,8 +286,9 @@ impl Import<'_> {
         let mut stream = self.stream(old);
         fence::end_sessions(stream.to)?;
         context.say(format!("the {} accepts writes", stream.to.side));
-        let target = if old == Side::Source { &mut *stream.to } else { &mut *stream.from };
-        jobs::set_running(target, old == Side::Source)?;
+        let moves_in = stream.to.is_alluvium;
+        let alluvium = if moves_in { &mut *stream.to } else { &mut *stream.from };
+        jobs::set_running(alluvium, moves_in)?;
         if let Some(command) = &options.then {
             let failed = |reason: String| failure(format!("the writes have moved, but --then has failed: {reason}"));
             let status = Command::new("sh").arg("-c").arg(command).stdout(std::io::stderr()).status();
@@ -342,14 +341,7 @@ impl Import<'_> {
     /// Undoes this command's switch after an error, and returns the error to report. It needs new sessions and a new interrupt.
     fn undo_failed(&mut self, old: Side, token: &str, error: &SqlError) -> SqlError {
         let (context, name) = (self.context, self.state.name.clone());
-        let claim = |side: Side| {
-            Server::claim(
-                side,
-                if side == Side::Source { &context.source } else { &context.target },
-                &name,
-                &Arc::default(),
-            )
-        };
+        let claim = |side: Side| Server::claim(side, context.address(side), &name, &Arc::default());
         let reopened = claim(old).and_then(|mut server| match fence::closed_by(&mut server)? {
             // This command has lost its lock, and the other one may have opened the new side.
             Some(other) if other != token => Err(failure("another command has taken over")),

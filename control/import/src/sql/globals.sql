@@ -15,7 +15,7 @@ SELECT format('MEMBERSHIP of %s in %s', member::regrole, roleid::regrole),
         CASE WHEN (to_jsonb(m) -> 'inherit_option')::bool <> rolinherit THEN 'INHERIT ' || (NOT rolinherit) END,
         CASE WHEN NOT (to_jsonb(m) -> 'set_option')::bool THEN 'SET false' END), ''), ''),
     format('REVOKE %s FROM %s', roleid::regrole, member::regrole), NULL::name, rolname, pg_get_userbyid(roleid)
-FROM pg_auth_members m JOIN pg_roles r ON r.oid = member WHERE rolname !~ '^pg_'
+FROM pg_auth_members m JOIN pg_roles r ON r.oid = member WHERE rolname !~ '^(pg|alluvium_import)_'
 UNION ALL SELECT 'OWNER of the database', format('ALTER DATABASE %I OWNER TO %s', name, datdba::regrole), '',
     NULL, pg_get_userbyid(datdba), NULL FROM db
 UNION ALL SELECT 'CONNECTION LIMIT of the database', format('ALTER DATABASE %I CONNECTION LIMIT %s', name, datconnlimit), '',

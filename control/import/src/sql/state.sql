@@ -18,4 +18,6 @@ CREATE TABLE IF NOT EXISTS public.imports (
     error text,
     -- The decisions that later commands need, as JSON. Its form may change.
     plan text NOT NULL
-)
+);
+-- The same for `alluvium ctl export`. The column `database` names the database that is exported.
+CREATE TABLE IF NOT EXISTS public.exports (LIKE public.imports INCLUDING ALL)

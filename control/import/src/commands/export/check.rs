@@ -1,0 +1,67 @@
+//! The check of an export. It only reads Alluvium, and tries the roles and the schema in a scratch database of PostgreSQL.
+
+use alluvium_base::error::Result;
+
+use super::trusted_definitions;
+use crate::commands::check::Check;
+use crate::layout::with_relations;
+use crate::roles::Globals;
+use crate::server::{Server, Side};
+use crate::state::Registry;
+use crate::{Level, dump, failure, schema};
+
+/// The dump of Alluvium has the syntax of this version.
+const MIN_VERSION: u32 = 15;
+/// The default of PostgreSQL's server may be an encoding that lacks some characters.
+const ENCODING: &str = " ENCODING 'UTF8'";
+
+impl Check<'_> {
+    /// Collects the findings and the plan. `target` is a session in the database `postgres` of the target.
+    pub(in crate::commands) fn of_export(mut self, target: &mut Registry) -> Result<Self> {
+        if target.server.version < MIN_VERSION || target.server.value::<String>("SHOW is_superuser")? != "on" {
+            return Err(failure(format!(
+                "the target must be PostgreSQL {MIN_VERSION} or later, and its role a superuser"
+            )));
+        }
+        self.plan.target_identity = Some(target.identity()?);
+        for row in self.source.rows(include_str!("../../sql/export_findings.sql"))? {
+            let level = if row.text(0)? == "warning" { Level::Warning } else { Level::Error };
+            self.add(level, row.text(1)?, row.text(2)?);
+        }
+        let locale = self.database(target)? + ENCODING;
+        if let Some(options) = &mut self.plan.database_options {
+            options.push_str(ENCODING);
+        }
+        let scratch = format!("alluvium_check_{}", dump::hash(self.context.target.database()));
+        let drop_scratch = format!("DROP DATABASE IF EXISTS {scratch} WITH (FORCE)");
+        target.server.run(&drop_scratch)?;
+        let tried = self.create_scratch(&mut target.server, &scratch, &locale).and_then(|()| self.try_export(&scratch));
+        tried.and(target.server.run(&drop_scratch))?;
+        self.tables()?;
+        self.findings.sort_by_key(|finding| finding.level);
+        Ok(self)
+    }
+
+    /// Tries the roles and the schema. They are rolled back, because roles belong to all databases.
+    fn try_export(&mut self, database: &str) -> Result<()> {
+        let context = self.context;
+        let dumped = match trusted_definitions(context, self.options, &mut self.source) {
+            Ok(dumped) => dumped,
+            Err(error) => {
+                self.add(Level::Error, "schema", error.message());
+                return Ok(());
+            }
+        };
+        let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;
+        scratch.stop_logging()?;
+        let Globals { mut definitions, findings, .. } =
+            Globals::read(&mut self.source, &mut scratch, &context.source, &self.plan.globals)?;
+        self.findings.extend(findings);
+        definitions.extend(dumped);
+        scratch.run("BEGIN")?;
+        self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
+        let names = with_relations("SELECT name FROM relations");
+        self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
+        scratch.run("ROLLBACK")
+    }
+}

@@ -1,0 +1,58 @@
+//! `alluvium ctl export`: Alluvium is the source, and the peer is the target.
+
+use serde_json::json;
+
+use super::load::Load;
+use super::{Move, signal};
+use crate::replication::{error_of, run};
+
+const START: [&str; 4] = ["--unkeyed", "full", "--trust-role", "shop"];
+const LEFTOVERS: &str = "SELECT slot_name FROM pg_replication_slots; SELECT pubname FROM pg_publication;
+    SELECT subname FROM pg_subscription; SELECT rolname FROM pg_roles WHERE rolname ~ '^alluvium_import'";
+
+#[test]
+fn an_application_moves_out_under_load() {
+    let export = Move::in_direction("export", "postgres", "app");
+    run(
+        export.source,
+        "CREATE SEQUENCE restarted; CREATE TABLE prices (id int PRIMARY KEY, price bigint); INSERT INTO prices VALUES (1, 2)",
+    );
+    let load = Load::start(&export);
+    export.fails(&START[..2], &["--trust-role shop"]);
+    signal(export.run_until(&START, "creating the subscription"), libc::SIGKILL);
+    export.ctl(&START);
+    load.add_writer(export.target, "app");
+    export.ctl(&["verify"]);
+
+    run(
+        export.source,
+        "ALTER TABLE prices ALTER price TYPE bigint USING price * 100; ALTER SEQUENCE restarted RESTART WITH 51",
+    );
+    export.fails(&["cutover"], &["prices", "rewritten"]);
+    export.ctl(&["copy", "prices", "audit"]);
+    assert_eq!(export.status()["problems"], json!([]));
+    export.ctl(&["cutover"]);
+    load.wait_for_writes(export.target);
+    export.ctl(&["finish"]);
+    load.check(|query| export.at_target(query));
+    assert_eq!(export.at_target("SELECT price, nextval('restarted') FROM prices"), "200|51");
+    let definitions =
+        "SELECT obj_description('by_customer'::regclass, 'pg_class'), count FROM doubled; SHOW search_path;
+        SELECT tableowner FROM pg_tables WHERE tablename = 'orders'; SET ROLE readers; SELECT count(*) FROM customers";
+    assert_eq!(export.at_target(definitions), run(export.source, definitions));
+    assert!(error_of(export.source, "BEGIN READ WRITE; DELETE FROM prices").contains("25006"));
+    assert_eq!(run(export.source, LEFTOVERS) + &export.at_target(LEFTOVERS), "");
+}
+
+#[test]
+fn an_aborted_export_leaves_nothing() {
+    let export = Move::in_direction("export", "postgres", "app");
+    let before = export.source_definitions();
+    export.fails(&[&START[..], &["--source-route", "port=1"]].concat(), &["could not connect"]);
+    let elsewhere = format!("postgres://postgres@{}/template1", export.target);
+    export.fails(&["abort", "--to", &elsewhere], &["is not the target of this export"]);
+    export.ctl(&["abort"]);
+    run(export.source, "DROP DATABASE alluvium_import");
+    assert_eq!(export.source_definitions(), before);
+    assert_eq!(run(export.target, "SELECT count(*) FROM pg_database WHERE datname = 'app'"), "0");
+}
