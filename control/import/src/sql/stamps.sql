@@ -3,7 +3,8 @@
 WITH RECURSIVE relations AS ({relations}),
 attributes AS MATERIALIZED (
     SELECT attrelid, attnum, atttypid, attgenerated, concat_ws(' ', attnum, attname, atttypid, atttypmod, {version}) AS fact
-    FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0),
+    FROM (SELECT oid FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 'S', 't')) c, pg_attribute
+    WHERE attrelid = c.oid AND attnum > 0),
 types AS MATERIALIZED (SELECT oid, typrelid, typelem, typbasetype, {version}::text AS version FROM pg_type WHERE oid >= 16384),
 parts (whole, part) AS MATERIALIZED (
     SELECT oid, greatest(typelem, typbasetype) FROM types
