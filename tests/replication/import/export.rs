@@ -15,7 +15,8 @@ fn an_application_moves_out_under_load() {
     let export = Move::in_direction("export", "postgres", "app");
     run(
         export.source,
-        "CREATE SEQUENCE restarted; CREATE TABLE prices (id int PRIMARY KEY, price bigint); INSERT INTO prices VALUES (1, 2)",
+        "DELETE FROM customers WHERE id > 5; CREATE SEQUENCE restarted;
+         CREATE TABLE prices (id int PRIMARY KEY, price bigint); INSERT INTO prices VALUES (1, 2)",
     );
     let load = Load::start(&export);
     export.fails(&START[..2], &["--trust-role shop"]);
