@@ -2,6 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_storage::ids::Lsn;
+use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;
 
 use super::reader::{Reader, unexpected};
@@ -142,8 +143,13 @@ impl<'a> Message<'a> {
         input.finish(message)
     }
 
-    /// Appends the message.
+    /// Appends the message, with its names in UTF-8.
     pub fn encode(&self, out: &mut impl BufMut) {
+        self.encode_in(Encoding::default(), out);
+    }
+
+    /// Appends the message, with its names in a client encoding. A question mark stands for a character without an equivalent.
+    pub fn encode_in(&self, encoding: Encoding, out: &mut impl BufMut) {
         match self {
             Self::Begin { commit_lsn, time_us, xid } => {
                 out.put_u8(b'B');
@@ -160,13 +166,13 @@ impl<'a> Message<'a> {
             Self::Origin { commit_lsn, name } => {
                 out.put_u8(b'O');
                 out.put_u64(commit_lsn.0);
-                put_string(out, name);
+                put_string(out, encoding, name);
             }
-            Self::Relation(relation) => put_relation(out, relation),
+            Self::Relation(relation) => put_relation(out, encoding, relation),
             Self::Type { oid, schema, name } => {
                 put_head(out, b'Y', *oid);
-                put_string(out, schema);
-                put_string(out, name);
+                put_string(out, encoding, schema);
+                put_string(out, encoding, name);
             }
             Self::Insert { relation, new } => {
                 put_head(out, b'I', *relation);
@@ -191,7 +197,7 @@ impl<'a> Message<'a> {
             Self::Logical { transactional, lsn, prefix, content } => {
                 out.put_slice(&[b'M', u8::from(*transactional)]);
                 out.put_u64(lsn.0);
-                put_string(out, prefix);
+                put_string(out, encoding, prefix);
                 out.put_u32(content.len() as u32);
                 out.put_slice(content);
             }
@@ -246,20 +252,20 @@ fn put_head(out: &mut impl BufMut, tag: u8, number: u32) {
     out.put_u32(number);
 }
 
-fn put_string(out: &mut impl BufMut, text: &str) {
-    out.put_slice(text.as_bytes());
+fn put_string(out: &mut impl BufMut, encoding: Encoding, text: &str) {
+    out.put_slice(&encoding.encode_lossy(text));
     out.put_u8(0);
 }
 
-fn put_relation(out: &mut impl BufMut, relation: &Relation<'_>) {
+fn put_relation(out: &mut impl BufMut, encoding: Encoding, relation: &Relation<'_>) {
     put_head(out, b'R', relation.oid);
-    put_string(out, relation.schema);
-    put_string(out, relation.name);
+    put_string(out, encoding, relation.schema);
+    put_string(out, encoding, relation.name);
     out.put_u8(relation.identity as u8);
     out.put_u16(relation.columns.len() as u16);
     for column in &relation.columns {
         out.put_u8(column.is_key.into());
-        put_string(out, column.name);
+        put_string(out, encoding, column.name);
         out.put_u32(column.type_oid);
         out.put_i32(column.type_modifier);
     }

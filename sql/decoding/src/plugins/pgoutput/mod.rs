@@ -10,6 +10,7 @@ use alluvium_base::memory;
 use alluvium_catalog::ReplicaIdentity;
 use alluvium_catalog::changes::{self, Change, Description, Route, RowAction, RowChange};
 use alluvium_types::functions::EvalContext;
+use alluvium_types::text::encoding::Encoding;
 
 use self::relations::Relations;
 use super::{Context, Plugin, PluginOption, Requested, require_distinct};
@@ -70,13 +71,15 @@ impl Pgoutput {
             return Ok(());
         }
         let begin = Message::Begin { commit_lsn: commit.commit_lsn(), time_us: commit.time_us, xid: commit.xid };
-        let Some(origin) = &commit.origin else { return context.write(&encoded(&begin)) };
-        context.prepare(&encoded(&begin))?;
-        context.write(&encoded(&Message::Origin { commit_lsn: origin.lsn, name: &origin.name }))
+        let Some(origin) = &commit.origin else { return context.write(&encoded(context.eval.encoding, &begin)) };
+        context.prepare(&encoded(context.eval.encoding, &begin))?;
+        context.write(&encoded(context.eval.encoding, &Message::Origin { commit_lsn: origin.lsn, name: &origin.name }))
     }
 
     fn row(&mut self, change: &RowChange, context: &mut Context<'_>) -> Result<()> {
-        let Some(table) = self.relations.find(&change.description, &self.publications)? else { return Ok(()) };
+        let Some(table) = self.relations.find(&change.description, &self.publications, context.eval.encoding)? else {
+            return Ok(());
+        };
         let Some(action) = table.route.action(change) else { return Ok(()) };
         let target = change.description.at_level(table.route.level);
         let format = RowFormat { change, route: &table.route, is_binary: self.is_binary, eval: context.eval };
@@ -103,14 +106,14 @@ impl Pgoutput {
         };
         self.send_begin(context)?;
         self.relations.announce(&table, context)?;
-        context.write(&encoded(&message))
+        context.write(&encoded(context.eval.encoding, &message))
     }
 
     /// Announces the published tables of a TRUNCATE, and returns them.
     fn truncated(&mut self, tables: &[Arc<Description>], context: &mut Context<'_>) -> Result<Vec<u32>> {
         let mut relations = Vec::new();
         for description in tables {
-            if let Some(table) = self.relations.find(description, &self.publications)?
+            if let Some(table) = self.relations.find(description, &self.publications, context.eval.encoding)?
                 && table.route.truncates()
             {
                 self.send_begin(context)?;
@@ -122,9 +125,9 @@ impl Pgoutput {
     }
 }
 
-fn encoded(message: &Message<'_>) -> Vec<u8> {
+fn encoded(encoding: Encoding, message: &Message<'_>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(256);
-    message.encode(&mut bytes);
+    message.encode_in(encoding, &mut bytes);
     bytes
 }
 
@@ -199,7 +202,7 @@ impl Plugin for Pgoutput {
                 Message::Logical { transactional: context.commit.is_transactional, lsn: context.lsn, prefix, content }
             }
         };
-        context.write(&encoded(&message))
+        context.write(&encoded(context.eval.encoding, &message))
     }
 
     fn commit(&mut self, context: &mut Context<'_>) -> Result<()> {
@@ -208,7 +211,8 @@ impl Plugin for Pgoutput {
         }
         let commit = context.commit;
         let (commit_lsn, end_lsn) = (commit.commit_lsn(), commit.end_lsn());
-        context.write(&encoded(&Message::Commit { commit_lsn, end_lsn, time_us: commit.time_us }))
+        context
+            .write(&encoded(context.eval.encoding, &Message::Commit { commit_lsn, end_lsn, time_us: commit.time_us }))
     }
 
     fn is_only_local(&self) -> bool {

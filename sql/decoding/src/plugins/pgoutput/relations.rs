@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_catalog::changes::{ColumnDescription, Description, Route, TableDescription};
 use alluvium_catalog::{Oid, ReplicaIdentity};
+use alluvium_types::text::encoding::Encoding;
 use hashbrown::HashMap;
 
 use super::encoded;
@@ -26,7 +27,6 @@ struct Definition {
     oid: Oid,
     /// Type messages, and a Relation message.
     messages: Arc<[Vec<u8>]>,
-    has_ascii_names: bool,
 }
 
 /// The tables that a stream has met.
@@ -44,6 +44,7 @@ impl Relations {
         &mut self,
         description: &Arc<Description>,
         publications: &[Requested],
+        encoding: Encoding,
     ) -> Result<Option<Arc<Published>>> {
         if let Some((known, published)) = self.known.get_mut(&description.table.oid)
             && (Arc::ptr_eq(known, description) || **known == **description)
@@ -56,15 +57,16 @@ impl Relations {
         }
         self.columns += description.table.columns.len().max(1);
         let names: Vec<String> = publications.iter().filter_map(|requested| requested.name_in(description)).collect();
-        let published = Route::new(description, &names)?.map(|route| {
+        let published = Route::new(description, &names)?.map(|route| -> Result<_> {
             let (in_target, mut in_table): (Vec<usize>, Vec<usize>) = route.columns.iter().copied().unzip();
-            let mut definitions = vec![Definition::new(description.at_level(route.level), &in_target)];
+            let mut definitions = vec![Definition::new(description.at_level(route.level), &in_target, encoding)?];
             if route.level > 0 {
                 in_table.sort_unstable();
-                definitions.push(Definition::new(&description.table, &in_table));
+                definitions.push(Definition::new(&description.table, &in_table, encoding)?);
             }
-            Arc::new(Published { route, definitions })
+            Ok(Arc::new(Published { route, definitions }))
         });
+        let published = published.transpose()?;
         // Some consumers take the message as the signal to read defaults and constraints from the catalog again.
         self.announced.remove(&description.table.oid);
         self.known.insert(description.table.oid, (Arc::clone(description), published.clone()));
@@ -77,9 +79,6 @@ impl Relations {
             return Ok(());
         }
         for definition in &table.definitions {
-            if !definition.has_ascii_names && context.eval.encoding.is_foreign() {
-                return Err(SqlError::unsupported("replicating non-ASCII names in a client encoding other than UTF8"));
-            }
             definition.messages.iter().try_for_each(|message| context.prepare(message))?;
             self.announced.insert(definition.oid, definition.clone());
         }
@@ -88,7 +87,8 @@ impl Relations {
 }
 
 impl Definition {
-    fn new(table: &TableDescription, positions: &[usize]) -> Self {
+    /// 22P05 if the encoding lacks a character of a name by which the consumer finds the table or a column.
+    fn new(table: &TableDescription, positions: &[usize], encoding: Encoding) -> Result<Self> {
         let described = || positions.iter().map(|at| &table.columns[*at]);
         let identity = match table.identity {
             ReplicaIdentity::Default => protocol::ReplicaIdentity::Default,
@@ -103,13 +103,12 @@ impl Definition {
             type_modifier: column.type_modifier(),
         });
         let (schema, name) = (table.schema.as_str(), table.name.as_str());
+        for name in [schema, name].into_iter().chain(described().map(|column| column.name.as_str())) {
+            encoding.encode(name)?;
+        }
         let relation = Relation { oid: table.oid, schema, name, identity, columns: columns.collect() };
         let messages = described().filter_map(type_message).chain([Message::Relation(relation)]);
-        Self {
-            oid: table.oid,
-            messages: messages.map(|message| encoded(&message)).collect(),
-            has_ascii_names: schema.is_ascii() && name.is_ascii() && described().all(|column| column.name.is_ascii()),
-        }
+        Ok(Self { oid: table.oid, messages: messages.map(|message| encoded(encoding, &message)).collect() })
     }
 }
 
@@ -130,7 +129,7 @@ mod tests {
             let (schema, name, identity) = (String::new(), String::new(), ReplicaIdentity::Default);
             let table = TableDescription { oid, schema, name, identity, columns: Vec::new() };
             let description = Description { table, ancestors: Vec::new(), publications: Vec::new() };
-            assert!(relations.find(&Arc::new(description), &[]).unwrap().is_none());
+            assert!(relations.find(&Arc::new(description), &[], Encoding::default()).unwrap().is_none());
         }
         assert_eq!(relations.known.len(), 1);
     }
