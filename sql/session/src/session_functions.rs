@@ -247,7 +247,7 @@ impl SessionFunctions for SessionContext {
     }
 
     fn checks_domains_of(&self, owner: u32) -> Result<bool> {
-        Ok(!self.frames.is_restoring() || self.catalog()?.acts_as(owner, self.role()))
+        Ok(self.checks_constraints() && (!self.frames.is_restoring() || self.catalog()?.acts_as(owner, self.role())))
     }
 
     fn notice(&self, notice: SqlError) {
@@ -506,6 +506,10 @@ impl SessionContext {
 impl SystemInformation for SessionContext {
     fn current_role(&self) -> u32 {
         self.role()
+    }
+
+    fn checks_constraints(&self) -> bool {
+        self.settings.lock().typed().checks_constraints
     }
 
     fn is_replica_session(&self) -> bool {

@@ -63,6 +63,9 @@ pub(super) fn changes_plans(name: &str) -> bool {
 /// The name of the setting by which a session reads the past.
 pub const AS_OF: &str = "alluvium.as_of";
 
+/// The name of the setting by which a superuser writes rows that another database has accepted.
+pub const CHECK_CONSTRAINTS: &str = "alluvium.check_constraints";
+
 /// The name of the setting by which a superuser restores the definitions of another role.
 pub const DDL_OWNER: &str = "alluvium.ddl_owner";
 
@@ -75,6 +78,12 @@ const OWN: &[Definition] = &[
         "A time in the past: transactions are read-only, and read the database as it was then. For members of pg_read_history.",
     ),
     internal("alluvium.branch", "", "The branch of the session. As a start-up option it chooses the branch."),
+    superuser(user(
+        CHECK_CONSTRAINTS,
+        Kind::Bool,
+        "on",
+        "Whether new rows and values are tested against the CHECK constraints of tables and domains. An import turns it off.",
+    )),
     user(
         "alluvium.columnar",
         Kind::Enum(&["off", "on", "force"]),

@@ -35,7 +35,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
-pub use definitions::{AS_OF, DDL_OWNER, DEFINITIONS};
+pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;
@@ -123,6 +123,8 @@ pub struct Typed {
     pub plan_cache_mode: PlanCacheMode,
     /// Whether `session_replication_role` is `replica`.
     pub is_replica_session: bool,
+    /// `alluvium.check_constraints`
+    pub checks_constraints: bool,
     pub scans: ScanMethods,
     pub operators: OperatorMethods,
     /// Which queries may run on columns in memory.

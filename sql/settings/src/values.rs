@@ -55,6 +55,7 @@ pub fn defaults() -> Typed {
         client_min_messages: MessageLevel::Notice,
         plan_cache_mode: PlanCacheMode::Auto,
         is_replica_session: false,
+        checks_constraints: true,
         scans: Default::default(),
         operators: Default::default(),
         columnar: EngineUse::On,
@@ -279,6 +280,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "enable_mergejoin" => field(text == "on", |typed| &mut typed.operators.merge_join),
         "enable_nestloop" => field(text == "on", |typed| &mut typed.operators.nested_loop),
         "enable_sort" => field(text == "on", |typed| &mut typed.operators.sort),
+        crate::CHECK_CONSTRAINTS => field(text == "on", |typed| &mut typed.checks_constraints),
         "session_replication_role" => field(text == "replica", |typed| &mut typed.is_replica_session),
         "plan_cache_mode" => {
             let value = match text {

@@ -24,6 +24,9 @@ pub struct Publication {
     pub via_root: bool,
     /// Whether DDL statements are published too. Only with `all_tables`.
     pub ddl: bool,
+    /// `postgres_encoding`: the encoding of a PostgreSQL database that subscribes. Rows that it could not hold are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postgres_encoding: Option<String>,
 }
 
 /// The option `publish`.

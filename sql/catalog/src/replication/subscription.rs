@@ -35,6 +35,9 @@ pub struct Subscription {
     pub skip_lsn: Option<u64>,
     /// The number of tables that are copied at a time.
     pub copy_jobs: u8,
+    /// `check_constraints = false`: rows are not tested against CHECK constraints.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_checks: bool,
     /// The role that bounds the rights of replicated DDL. Without one, such DDL stops the subscription.
     pub ddl_role: Option<Oid>,
     /// The number of times that its list of tables was read. Like any other change, a new one restarts the worker.

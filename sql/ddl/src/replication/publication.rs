@@ -7,6 +7,7 @@ use alluvium_catalog::{Oid, Publication, PublishedActions, class};
 use alluvium_syntax::ast::{
     AlterPublication, CreatePublication, Definition, ListChange, PublicationAction, PublicationObject,
 };
+use alluvium_types::text::encoding::Encoding;
 
 use super::members;
 use super::options::{Options, invalid, syntax_error};
@@ -27,6 +28,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePublicatio
         actions: PublishedActions::ALL,
         via_root: false,
         ddl: false,
+        postgres_encoding: None,
     };
     set_options(work, &mut publication, &statement.options)?;
     if has_schema(&statement.objects) {
@@ -67,11 +69,17 @@ fn has_schema(objects: &[PublicationObject]) -> bool {
 }
 
 fn set_options(work: &mut DdlTransaction<'_>, publication: &mut Publication, given: &[Definition]) -> Result<()> {
-    let options = Options::new(given, &["publish", "publish_via_partition_root", "ddl"], "publication")?;
+    let options =
+        Options::new(given, &["publish", "publish_via_partition_root", "ddl", "postgres_encoding"], "publication")?;
     if let Some(list) = options.text("publish")? {
         publication.actions = actions(&list)?;
     }
     publication.via_root = options.boolean("publish_via_partition_root", publication.via_root)?;
+    if let Some(name) = options.text("postgres_encoding")? {
+        // The option restricts the writers of tables that the publication's owner may no longer own.
+        work.require_superuser_or(|_| false, "must be superuser to set postgres_encoding")?;
+        publication.postgres_encoding = encoding_name(&name)?;
+    }
     publication.ddl = options.boolean("ddl", publication.ddl)?;
     if !publication.ddl {
         return Ok(());
@@ -84,6 +92,15 @@ fn set_options(work: &mut DdlTransaction<'_>, publication: &mut Publication, giv
         return Err(invalid("the option \"ddl\" requires the default values of the other options"));
     }
     work.provide_ddl_table()
+}
+
+/// The proper name of an encoding; `None` for the word `none`.
+fn encoding_name(name: &str) -> Result<Option<String>> {
+    match Encoding::find(name) {
+        Some((_, proper)) => Ok(Some(proper.to_owned())),
+        None if name.eq_ignore_ascii_case("none") => Ok(None),
+        None => Err(Encoding::refusal(name, invalid(format!("\"{name}\" is not a valid encoding name")))),
+    }
 }
 
 fn actions(list: &str) -> Result<PublishedActions> {

@@ -16,8 +16,17 @@ use crate::transaction::DdlTransaction;
 use crate::{DdlContext, in_statement};
 
 /// The options that ALTER SUBSCRIPTION … SET takes.
-const SETTABLE: &[&str] =
-    &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error", "origin", "copy_jobs", "ddl_role"];
+const SETTABLE: &[&str] = &[
+    "slot_name",
+    "synchronous_commit",
+    "binary",
+    "streaming",
+    "disable_on_error",
+    "origin",
+    "copy_jobs",
+    "ddl_role",
+    "check_constraints",
+];
 /// Each job takes a thread here, and a sender and a slot at the source.
 const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
@@ -123,6 +132,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
         synchronous_commit: "off".to_owned(),
         skip_lsn: None,
         copy_jobs: 2,
+        skips_checks: false,
         ddl_role: None,
         refreshes: 0,
         home: None,
@@ -223,6 +233,11 @@ fn set_options(work: &DdlTransaction<'_>, subscription: &mut Subscription, optio
             return Err(invalid(format!("unrecognized origin value: \"{origin}\"")));
         }
     }
+    let skips_checks = !options.boolean("check_constraints", !subscription.skips_checks)?;
+    if skips_checks && !subscription.skips_checks {
+        work.require_superuser_or(|_| false, "must be superuser to turn check_constraints off")?;
+    }
+    subscription.skips_checks = skips_checks;
     if let Some(jobs) = options.text("copy_jobs")? {
         let jobs = jobs.parse::<u8>().ok().filter(|jobs| (1..=MAX_COPY_JOBS).contains(jobs));
         subscription.copy_jobs =

@@ -5,6 +5,7 @@
 
 mod identity;
 pub(crate) mod order;
+mod postgres;
 mod rows;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use self::identity::IdentityErrors;
+use self::postgres::PostgresLimits;
 use crate::{Context, RowProgram};
 
 /// The first capacity for a change, which is enough for most rows.
@@ -38,6 +40,8 @@ pub struct TableCapture {
     errors: IdentityErrors,
     /// The row filters, each with the actions of its publication.
     filters: Vec<(PublishedActions, RowProgram)>,
+    /// One entry for each publication with the option `postgres_encoding`.
+    limits: Vec<PostgresLimits>,
 }
 
 /// The capture of a table; `None` if its changes are not captured.
@@ -85,12 +89,14 @@ impl TableCapture {
         let identity = description.table.columns.iter().filter(|column| column.is_identity);
         let identity: Vec<usize> = identity.map(|column| usize::from(column.number) - 1).collect();
         let filters = published.iter().filter_map(|by| compile_filter(by, table, eval).transpose());
+        let limits = published.iter().filter_map(|by| PostgresLimits::new(by.publication, table, eval).transpose());
         Ok(Some(Self {
             database: catalog.database_oid(),
             is_unconditional,
             stored: description.encode()?,
             errors: IdentityErrors::new(table, &identity, published),
             filters: filters.collect::<Result<_>>()?,
+            limits: limits.collect::<Result<_>>()?,
             description,
             identity,
         }))

@@ -13,6 +13,7 @@ use alluvium_types::{Datum, Row};
 
 use super::TableCapture;
 use super::order::{ChangeOrder, HeldChanges, HeldUpdate};
+use super::postgres::NewRow;
 use crate::Context;
 use crate::row_writer::TargetRow;
 use crate::table::{TableAccess, Written};
@@ -39,8 +40,15 @@ impl TableCapture {
         self.description.table.identity == ReplicaIdentity::Full
     }
 
+    /// Fails if a subscribing PostgreSQL could not hold a row.
+    #[inline]
+    fn require_limits(&self, row: NewRow<'_>, eval: &EvalContext) -> Result<()> {
+        self.limits.iter().try_for_each(|limits| limits.require(&self.description.table, row, eval))
+    }
+
     /// Captures a row that has been inserted.
     pub fn insert(&self, row: &[Datum], statement: &Statement, eval: &EvalContext) -> Result<()> {
+        self.require_limits(NewRow::inserted(row), eval)?;
         let (action, new) = (RowAction::Insert, Some(row));
         let filters = self.filter(action, None, new, eval)?;
         self.emit(&RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters }, statement, eval)
@@ -55,6 +63,7 @@ impl TableCapture {
     ) -> Result<()> {
         match &mut *cx.change_order.borrow_mut() {
             ChangeOrder::Held(held) => {
+                self.require_limits(NewRow::inserted(row), cx.eval())?;
                 let (action, new) = (RowAction::Insert, Some(row));
                 let filters = self.filter(action, None, new, cx.eval())?;
                 let change = RowChangeEncoder { action, old: None, new, unchanged: &[], filters: &filters };
@@ -134,6 +143,7 @@ impl TableCapture {
                 unchanged.push(column);
             }
         }
+        self.require_limits(NewRow { values: &new, old: Some(&old[..]), unsent: &unchanged }, cx.eval())?;
         let filters = self.filter(RowAction::Update, Some(&old[..]), Some(&new[..]), cx.eval())?;
         // A consumer gets an insertion, and has no earlier value to keep.
         if filters.iter().any(|passes| passes.new && !passes.old) {

@@ -41,7 +41,7 @@ system_views! { "pg_catalog"
         label: TEXT
     }
     12922 alluvium_publications = alluvium_publications {
-        pubid: OID, pubname: NAME, ddl: BOOL
+        pubid: OID, pubname: NAME, ddl: BOOL, postgres_encoding: NAME
     }
     12925 alluvium_table_rewrites = alluvium_table_rewrites {
         relid: OID, rewrites: INT8
@@ -83,7 +83,7 @@ fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.publications() {
-        row!(rows, pubid: found.oid, pubname: &found.name, ddl: found.ddl);
+        row!(rows, pubid: found.oid, pubname: &found.name, ddl: found.ddl, postgres_encoding: found.postgres_encoding.as_ref());
     }
     Ok(())
 }

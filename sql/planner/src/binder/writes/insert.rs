@@ -365,6 +365,9 @@ impl Binder<'_> {
 
     /// The table's CHECK conditions over a scan that stands for its new rows.
     pub(crate) fn checks(&mut self, row: &Scan) -> Result<Vec<(RowCheck, Scalar)>> {
+        if !self.context.eval.session.system_information().checks_constraints() {
+            return Ok(Vec::new());
+        }
         let mut checks = Vec::with_capacity(row.table.checks.len());
         let item = Item::new(row.table.name.clone(), None, ItemColumns::Table(row.clone()), Some(row.table.oid));
         // Only the row itself is in scope, whatever else the statement reads.

@@ -60,6 +60,9 @@ impl WorkerSession {
         for (name, value) in [&SETTINGS[..], &[("application_name", application.as_str())][..]].concat() {
             session.context.settings.lock().set(name, value, Scope::Startup)?;
         }
+        if subscription.skips_checks {
+            session.context.settings.lock().set(alluvium_settings::CHECK_CONSTRAINTS, "off", Scope::Startup)?;
+        }
         session.context.settings_changed();
         server.activity.enter(session.context.activity.clone(), owner, database)?;
         let monitor = server.subscription_monitors.of(subscription.oid);

@@ -98,6 +98,10 @@ pub trait SystemInformation: Send + Sync {
     fn is_replica_session(&self) -> bool {
         false
     }
+    /// Whether `alluvium.check_constraints` is on.
+    fn checks_constraints(&self) -> bool {
+        true
+    }
     /// Whether the running statement applies a change of a subscription. False in the routines that it calls.
     fn is_applying_change(&self) -> bool {
         false
