@@ -114,7 +114,7 @@ impl Interpreter<'_> {
     }
 
     /// Gives each variable and field that a piece of SQL may name a parameter.
-    fn bind(&self, query: &PlQuery) -> Planned {
+    pub(crate) fn bind(&self, query: &PlQuery) -> Planned {
         let (mut sources, mut shapes, mut entries) = (Vec::<Source>::new(), Vec::new(), Vec::new());
         for PlReference { names, target } in &query.references {
             let (variable, data_type) = (target.variable, self.instance.slots[target.variable].data_type);
@@ -338,7 +338,7 @@ fn needs_snapshot(expr: &Expr) -> bool {
 }
 
 /// The expression of a query that has one column and reads nothing.
-fn only_expression(statement: &PlannedStatement) -> Option<&Expr> {
+pub(crate) fn only_expression(statement: &PlannedStatement) -> Option<&Expr> {
     let exprs = match &statement.plan.node {
         Node::Values { rows } if rows.len() == 1 => &rows[0],
         Node::Project { input, exprs } => match &input.node {

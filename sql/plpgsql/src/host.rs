@@ -53,6 +53,8 @@ pub trait Host {
     fn statement(&self, parsed: ParsedStatement, types: Vec<DataType>, variables: Variables) -> Handle;
     /// The plan of a query that the current role may run, and its handle.
     fn plan(&mut self, statement: &Handle) -> Result<(Arc<PlannedStatement>, Handle)>;
+    /// Binds any statement without running it, and returns its columns if it has any. The error is one that a run would have.
+    fn check(&mut self, statement: &Handle) -> Result<Option<Arc<[OutputColumn]>>>;
     /// Whether a plan is still valid. An error if the current role may not run it.
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.

@@ -99,6 +99,21 @@ pub(crate) struct Interpreter<'a> {
 impl Instance {
     /// Runs the body. The values of a set go to `emit`, and the result is then NULL.
     pub fn call(self: &Arc<Self>, host: &mut dyn Host, call: Call<'_>, emit: Emit<'_>) -> Result<Datum> {
+        self.interpret(host, call, emit, |interpreter| {
+            let result = interpreter.statement(&self.program.tree.body).and_then(|_| interpreter.result());
+            result.map_err(|error| interpreter.in_context(error))
+        })
+    }
+
+    /// Calls `run` with the state in which a call begins.
+    #[inline]
+    pub(crate) fn interpret<T>(
+        self: &Arc<Self>,
+        host: &mut dyn Host,
+        call: Call<'_>,
+        emit: Emit<'_>,
+        run: impl FnOnce(&mut Interpreter<'_>) -> Result<T>,
+    ) -> Result<T> {
         let values = self.initial_values(call, host)?;
         let (frame, tree) = (Arc::new(Frame::new(self.clone())), &self.program.tree);
         host.call_stack().push(frame.clone());
@@ -119,8 +134,7 @@ impl Instance {
             emit: &mut *emit,
             host: &mut *host,
         };
-        let result = interpreter.statement(&tree.body).and_then(|_| interpreter.result());
-        result.map_err(|error| interpreter.in_context(error))
+        run(&mut interpreter)
     }
 
     fn initial_values(&self, call: Call<'_>, host: &dyn Host) -> Result<Vec<Datum>> {

@@ -20,6 +20,7 @@
 //!   stack.
 
 mod assign;
+mod check;
 mod control;
 mod convert;
 mod cursor;
@@ -35,6 +36,7 @@ mod result;
 mod sql;
 mod trigger;
 
+pub use check::{Problem, undecided};
 pub use convert::convert;
 pub use frame::CallStack;
 pub use host::{Handle, Host, Rows};

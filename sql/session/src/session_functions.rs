@@ -333,6 +333,10 @@ impl SessionFunctions for SessionContext {
         SessionContext::vector_settings(self)
     }
 
+    fn check_routine(self: Arc<Self>, routine: u32, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        self.routine_runner()?.problems_of_routine(routine, context)
+    }
+
     fn vector_recall(
         self: Arc<Self>,
         index: u32,

@@ -105,6 +105,10 @@ impl Host for Nested<'_> {
         Ok((plan.planned.clone(), plan))
     }
 
+    fn check(&mut self, statement: &Handle) -> Result<Option<Arc<[OutputColumn]>>> {
+        self.check_statement(statement_of(statement))
+    }
+
     fn is_current(&mut self, plan: &Handle) -> Result<bool> {
         let plan: &CachedPlan = plan.downcast_ref().expect("the handle is one of a plan");
         let catalog = Host::catalog(self)?;

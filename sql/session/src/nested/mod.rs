@@ -4,6 +4,7 @@
 //! A call that no running statement surrounds, a DO or CALL of the client, also has the session. Only there can a transaction end.
 
 mod call;
+mod check;
 mod cursor;
 mod host;
 mod procedural;

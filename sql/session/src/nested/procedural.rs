@@ -174,17 +174,21 @@ impl Nested<'_> {
         instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), ..Call::default() }, emit)
     }
 
-    /// Checks the syntax of a body and the types of its variables. Polymorphic types stand for integers.
+    /// Checks the syntax of a body and the types of its variables.
     pub fn validate_plpgsql(&self, function: &Function) -> Result<()> {
+        self.trial_instance(function, None)?.check_shadowing(self)
+    }
+
+    /// An instance for no particular call, in which polymorphic types stand for integers. `table` is that of a trigger.
+    pub fn trial_instance(&self, function: &Function, table: Option<Oid>) -> Result<Instance> {
         let concrete = |declared: DataType| match declared.base {
-            BaseType::Trigger | BaseType::EventTrigger => DataType::RECORD,
+            BaseType::Trigger | BaseType::EventTrigger => table.map_or(DataType::RECORD, DataType::row_of),
             BaseType::AnyArray | BaseType::AnyCompatibleArray => DataType::INT4.to_array(),
             base if base.is_polymorphic() => DataType::INT4,
             _ => declared,
         };
         let parameters = function.parameters.iter().map(|parameter| concrete(parameter.data_type)).collect();
-        self.new_instance(function, Types { parameters, result: concrete(function.result), collation: None })?
-            .check_shadowing(self)
+        self.new_instance(function, Types { parameters, result: concrete(function.result), collation: None })
     }
 
     /// Runs a DO statement of the query string `source`.

@@ -169,7 +169,7 @@ impl Nested<'_> {
     /// Runs a statement that needs the session's prepared statements or its transaction block.
     fn run_in_session(&mut self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {
         let Some(session) = &mut self.session else {
-            return Err(SqlError::unsupported(format!("this form of {} in a function", command_name(parsed))));
+            return Err(needs_session(parsed));
         };
         let parsed = ParsedStatement { in_implicit_block: true, ..parsed.clone() };
         let columns = session.utility_columns(&parsed)?;
@@ -198,6 +198,11 @@ fn is_allowed_when_restricted(statement: &Statement) -> bool {
         Statement::Declare(_) | Statement::Fetch(_) => true,
         _ => false,
     }
+}
+
+/// The error for a statement that only the client, or a DO or CALL of the client, can run.
+pub(super) fn needs_session(parsed: &ParsedStatement) -> SqlError {
+    SqlError::unsupported(format!("this form of {} in a function", command_name(parsed)))
 }
 
 fn is_transaction_mode(setting: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Calls of user-defined routines: privileges, the frame that a routine runs in, and the dispatch by language.
 
+mod check;
 mod frame;
 mod sql_body;
 mod sql_result;

@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Function};
 use alluvium_planner::binder::Variables;
+use alluvium_plpgsql::Problem;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
@@ -90,6 +91,18 @@ pub(super) fn validate(nested: &mut Nested<'_>, function: &Function) -> Result<(
         Some(_) => error.without_position(),
         None => in_function(error, function, ""),
     })
+}
+
+/// The statements of a body that would fail.
+pub(super) fn problems(nested: &mut Nested<'_>, function: &Function) -> Result<Vec<Problem>> {
+    let mut problems = Vec::new();
+    for statement in &*statements(nested, function, &function.declared_call())? {
+        // Calls share the plans of the original.
+        if let Err(error) = nested.check_statement(&statement.with_tree(statement.parsed.ast.clone())) {
+            problems.push(Problem { line: None, statement: Some(statement.parsed.text.clone()), error });
+        }
+    }
+    Ok(problems)
 }
 
 /// Runs a body.

@@ -6,7 +6,7 @@ mod event;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{BuiltinTrigger, Oid};
+use alluvium_catalog::{BuiltinTrigger, Oid, Trigger};
 use alluvium_executor::TriggerCall;
 use alluvium_executor::events::TransitionTables;
 use alluvium_types::Row;
@@ -28,6 +28,13 @@ pub(crate) struct RunningTrigger {
 }
 
 impl RunningTrigger {
+    pub fn new(trigger: &Trigger, table: Oid, transition: Option<Arc<TransitionTables>>) -> Self {
+        let names = [(false, &trigger.old_table), (true, &trigger.new_table)]
+            .into_iter()
+            .filter_map(|(new, name)| Some((name.clone()?, TransitionTable { trigger: trigger.oid, table, new })));
+        Self { oid: trigger.oid, table, names: names.collect(), transition }
+    }
+
     pub fn has_transition_tables(&self) -> bool {
         !self.names.is_empty()
     }
@@ -38,14 +45,9 @@ impl Runner {
     pub(crate) fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         alluvium_base::stack::check()?;
         self.context.interrupt.check()?;
-        let (trigger, table) = (call.trigger, call.table.oid);
-        let names = [(false, &trigger.old_table), (true, &trigger.new_table)]
-            .into_iter()
-            .filter_map(|(new, name)| Some((name.clone()?, TransitionTable { trigger: trigger.oid, table, new })));
-        let running =
-            RunningTrigger { oid: trigger.oid, table, names: names.collect(), transition: call.transition.cloned() };
+        let running = RunningTrigger::new(call.trigger, call.table.oid, call.transition.cloned());
         let _frame = self.context.enter(FrameKind::Trigger(running));
-        match BuiltinTrigger::of(trigger.function) {
+        match BuiltinTrigger::of(call.trigger.function) {
             Some(function) => self.call_builtin_trigger(function, call),
             None => self.context.with_formats_followed(call.eval, || self.call_trigger_function(call)),
         }

@@ -151,7 +151,7 @@ pub trait SessionFunctions: Send + Sync {
         Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
     }
     /// Whether the CHECK constraints of a domain with this owner are evaluated. They are not while a superuser restores the definitions
-    /// of a role whose rights that owner lacks.
+    /// of a role whose rights that owner lacks, or while `alluvium.check_constraints` is off.
     fn checks_domains_of(&self, _owner: u32) -> Result<bool> {
         Ok(true)
     }
@@ -176,6 +176,10 @@ pub trait SessionFunctions: Send + Sync {
     /// The settings of vector indexes.
     fn vector_settings(&self) -> VectorSettings {
         VectorSettings { ef_search: 40, probes: 1, build_bytes: 64 << 20 }
+    }
+    /// The rows of `alluvium_check_routine`.
+    fn check_routine(self: Arc<Self>, _routine: u32, _: &EvalContext) -> Result<Vec<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported("checking a routine without a session"))
     }
     /// The row of `alluvium_vector_recall`: for so many rows of an index's table, each with so many neighbours.
     fn vector_recall(

@@ -60,6 +60,11 @@ pub static XML: ExtensionType = ExtensionType {
     functions: &[functions::FUNCTIONS, functions::MAPPINGS],
 };
 
+/// Whether a function is one of the mappings of tables to XML.
+pub(crate) fn is_mapping(name: &str) -> bool {
+    functions::MAPPINGS.iter().any(|function| function.name == name)
+}
+
 /// A cast that keeps the XML declaration as it is written, unlike the output function.
 const fn to_string(to: BaseType, convert: fn(&Datum) -> Result<Datum>) -> Cast {
     Cast { from: BaseType::Xml, to, context: CastContext::Assignment, convert }

@@ -1,5 +1,5 @@
 //! Checks as set-returning functions. The consistency check gives a row for each problem, and none for what is sound. The measurement
-//! of a vector index gives one row.
+//! of a vector index gives one row. The check of a routine gives a row for each statement that would fail or cannot be judged.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
@@ -7,6 +7,13 @@ use crate::functions::{EvalContext, FunctionRows, TableFunction};
 use crate::{DataType as T, Datum};
 
 const COLUMNS: &[(&str, T)] = &[("database", T::TEXT), ("relation", T::TEXT), ("page", T::INT8), ("problem", T::TEXT)];
+const ROUTINE_COLUMNS: &[(&str, T)] = &[
+    ("relation", T::REGCLASS),
+    ("line", T::INT4),
+    ("statement", T::TEXT),
+    ("sqlstate", T::TEXT),
+    ("message", T::TEXT),
+];
 const RECALL_COLUMNS: &[(&str, T)] = &[("samples", T::INT8), ("recall", T::FLOAT8)];
 /// The most samples, and the most neighbours of each. Every sample reads the whole table.
 const MAX_RECALL_ROWS: i32 = 1000;
@@ -23,6 +30,17 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             _ => Ok(Box::new(std::iter::empty())),
         },
     },
+    TableFunction {
+        name: "alluvium_check_routine",
+        args: &[T::REGPROCEDURE],
+        columns: ROUTINE_COLUMNS,
+        open: |context, args| match args {
+            [Datum::Oid(oid)] => {
+                Ok(Box::new(context.session.clone().check_routine(*oid, context)?.into_iter().map(Ok)))
+            }
+            _ => Ok(Box::new(std::iter::empty())),
+        },
+    },
     TableFunction { name: "alluvium_vector_recall", args: &[T::REGCLASS], columns: RECALL_COLUMNS, open: recall },
     TableFunction {
         name: "alluvium_vector_recall",
@@ -31,6 +49,11 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         open: recall,
     },
 ];
+
+/// Whether a built-in function of this name has a signature, but answers every call with 0A000.
+pub fn is_refused(name: &str) -> bool {
+    ["lo_export", "lo_import", "pg_create_physical_replication_slot"].contains(&name) || crate::xml::is_mapping(name)
+}
 
 /// Takes the index, and optionally the number of samples and of their neighbours.
 fn recall(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {

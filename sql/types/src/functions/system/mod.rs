@@ -3,7 +3,7 @@
 pub mod access;
 pub(crate) mod administration;
 pub(crate) mod advisory;
-pub(crate) mod check;
+pub mod check;
 pub(crate) mod hierarchy;
 pub mod index_advice;
 pub mod information;
