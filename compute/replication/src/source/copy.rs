@@ -39,6 +39,11 @@ impl Source {
         if self.version < 18 {
             query += " AND attgenerated = ''";
         }
+        if filter.is_empty()
+            && let Some(plain) = self.copy_without_plan(&relation, &query)?
+        {
+            return Ok(plain);
+        }
         let columns = self.texts(&(query + " ORDER BY attnum"))?;
         let kind = self.client.query_one(&format!("SELECT relkind FROM pg_class WHERE oid = {oid}"))?;
         let only = if kind.text(0)? == "p" { "" } else { "ONLY " };
@@ -61,5 +66,22 @@ impl Source {
         }
         let filters = rows.iter().map(|row| row.optional(1)).collect::<Result<Option<Vec<&str>>>>()?;
         Ok(filters.map_or_else(String::new, |filters| format!(" WHERE ({})", filters.join(") OR ("))))
+    }
+
+    /// The same as [`Source::copy_statement`] for the columns that `column_query` finds, unless only a query can read them.
+    ///
+    /// PostgreSQL's planner calls functions of a table's indexes as the querying role, which would give their owner our rights.
+    fn copy_without_plan(&mut self, relation: &str, column_query: &str) -> Result<Option<(Vec<String>, String)>> {
+        let obstacles = format!(
+            "{column_query} AND attgenerated <> '' UNION ALL SELECT relname FROM pg_class WHERE oid = {}::regclass AND relkind <> 'r'",
+            escape_literal(relation)
+        );
+        if !self.texts(&obstacles)?.is_empty() {
+            return Ok(None);
+        }
+        let columns = self.texts(&format!("{column_query} ORDER BY attnum"))?;
+        let list = columns.iter().map(|column| escape_identifier(column)).collect::<Vec<_>>().join(", ");
+        let list = if list.is_empty() { list } else { format!("({list})") };
+        Ok(Some((columns, format!("COPY {relation} {list} TO STDOUT"))))
     }
 }
