@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use alluvium_import::{Context, Direction, StartOptions};
+use alluvium_import::{Context, Direction, Sample, StartOptions};
 use clap::{ArgMatches, Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -96,6 +96,8 @@ fn execute(arguments: ExportArguments, context: &Context, output: Output) -> Res
         jobs: arguments.jobs,
         unkeyed: arguments.unkeyed.map(Into::into),
         skips_unsupported: arguments.skip_unsupported,
+        sample: Sample::Rows(0),
+        carries_not_valid: false,
         accepts_schema: arguments.accept_schema,
         follows_ddl: false,
         source_route: arguments.source_route.unwrap_or_default(),

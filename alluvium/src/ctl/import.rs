@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use alluvium_base::error::SqlError;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
-use alluvium_import::{Address, Context, Direction, StartOptions, SwitchOptions, Unkeyed};
+use alluvium_import::{Address, Context, Direction, Sample, StartOptions, SwitchOptions, Unkeyed};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -39,9 +39,15 @@ pub struct ImportArguments {
     /// Treatment of tables without a primary key or another replica identity: `full` or `copy`.
     #[arg(long)]
     unkeyed: Option<UnkeyedArgument>,
-    /// Leave out the objects that the check lists as unsupported.
+    /// Leave out the objects that the check lists as unsupported. A routine with an unsupported statement is imported as it is.
     #[arg(long)]
     skip_unsupported: bool,
+    /// Number of rows of each table that the check tries, or `all`.
+    #[arg(long, default_value = "10000")]
+    sample_rows: Sample,
+    /// Keep old rows that break a CHECK constraint or a foreign key, and mark that constraint NOT VALID.
+    #[arg(long)]
+    carry_not_valid: bool,
     /// Continue after the changes of the source's schema have been repeated at the target.
     #[arg(long, conflicts_with = "check")]
     accept_schema: bool,
@@ -60,8 +66,18 @@ pub struct ImportArguments {
 }
 
 /// The options that have no meaning for a subcommand.
-const START_OPTIONS: [&str; 8] =
-    ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "follow_ddl", "source_route", "trust_role"];
+const START_OPTIONS: [&str; 10] = [
+    "check",
+    "jobs",
+    "unkeyed",
+    "skip_unsupported",
+    "sample_rows",
+    "carry_not_valid",
+    "accept_schema",
+    "follow_ddl",
+    "source_route",
+    "trust_role",
+];
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum UnkeyedArgument {
@@ -101,6 +117,12 @@ enum ImportCommand {
         trust_role: Vec<String>,
         #[command(flatten)]
         switch: SwitchArguments,
+    },
+    /// Takes tables out of the way back, which then goes on without them. The rollback copies them whole.
+    Unstream {
+        /// Names of tables, in `public` unless they are qualified.
+        #[arg(required = true)]
+        tables: Vec<String>,
     },
     /// Moves the writes back to the source.
     Rollback(SwitchArguments),
@@ -225,6 +247,8 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
         jobs: arguments.jobs,
         unkeyed: arguments.unkeyed.map(Into::into),
         skips_unsupported: arguments.skip_unsupported,
+        sample: arguments.sample_rows,
+        carries_not_valid: arguments.carry_not_valid,
         accepts_schema: arguments.accept_schema,
         follows_ddl: arguments.follow_ddl,
         source_route: arguments.source_route.unwrap_or_default(),
@@ -248,6 +272,10 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
             let way_back = keep_source_current.then_some(target_route.as_deref().unwrap_or_default());
             let pause = alluvium_import::cut_over(context, &switch.into(), way_back, &trust_role).map_err(explain)?;
             print_switch(pause, "Alluvium takes the writes.", output);
+        }
+        Some(ImportCommand::Unstream { tables }) => {
+            let tables = alluvium_import::unstream(context, &tables).map_err(explain)?;
+            done(json!({ "tables": tables }), "The source follows the other tables.");
         }
         Some(ImportCommand::Rollback(switch)) => {
             let pause = alluvium_import::roll_back(context, &switch.into()).map_err(explain)?;

@@ -22,6 +22,7 @@
 //! - No password is in the state, in a message, or in the arguments of a process.
 
 mod address;
+mod assessment;
 mod commands;
 mod ddl;
 mod dump;
@@ -47,6 +48,7 @@ use alluvium_base::interrupt::Interrupt;
 use crate::server::{Server, Side};
 
 pub use address::Address;
+pub use assessment::Sample;
 pub use commands::check::{Finding, Level, check};
 pub use commands::copy::copy;
 pub use commands::remove::{abort, finish};
@@ -54,6 +56,7 @@ pub use commands::start::{StartOptions, Unkeyed, start};
 pub use commands::status::{Status, status};
 pub use commands::switch::{SwitchOptions, cut_over, roll_back};
 pub use commands::verify::{Difference, Verification, verify};
+pub use commands::way_back::unstream;
 pub use state::{STATE_DATABASE, Step};
 
 /// The direction of a move. It is displayed as the name of its command.

@@ -11,16 +11,18 @@ use crate::server::Server;
 use crate::state::Plan;
 use crate::{Context, Finding, Level};
 
+/// Whether an error says nothing about its statement. It must not become a finding, or make the import leave an object out.
+pub(crate) fn is_transient(error: &SqlError) -> bool {
+    ["40", "53", "57", "58"].iter().any(|class| error.code().starts_with(class))
+}
+
 /// Runs statements under a savepoint. The inner result has their notices or their error.
 pub(crate) fn attempt(target: &mut Server, sql: &str) -> Result<Result<Vec<SqlError>>> {
     target.run("SAVEPOINT attempt")?;
     let outcome = target.run(sql).map(|()| target.notices().to_vec());
     match &outcome {
         Ok(_) => target.run("RELEASE attempt")?,
-        // These say nothing about the statement, and must not make the import leave an object out.
-        Err(error) if ["40", "53", "57", "58"].iter().any(|class| error.code().starts_with(class)) => {
-            return Err(error.clone());
-        }
+        Err(error) if is_transient(error) => return Err(error.clone()),
         Err(_) => target.run("ROLLBACK TO attempt; RELEASE attempt")?,
     }
     Ok(outcome)

@@ -260,7 +260,7 @@ pub(crate) fn unsubscribe(subscriber: &mut Server, name: &str) -> Result<()> {
 /// Drops a slot and its publication, and the role that reads those of the target.
 pub(crate) fn unpublish(publisher: &mut Server, name: &str) -> Result<()> {
     drop_slot(publisher, name)?;
-    publisher.run(&format!("DROP PUBLICATION IF EXISTS {name}"))?;
+    publisher.run(&format!("DROP PUBLICATION IF EXISTS {name}, {name}_limits"))?;
     if publisher.exists(&format!("SELECT 1 FROM pg_roles WHERE rolname = '{name}'"))? {
         publisher.run(&format!("DROP OWNED BY {name}; DROP ROLE {name}"))?;
     }

@@ -6,6 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_replication::client::Client;
 use postgres_protocol::escape::escape_literal;
 
+use crate::assessment::constraints;
 use crate::failure;
 use crate::layout::{Layout, Relation};
 use crate::server::Server;
@@ -71,14 +72,16 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
     } else {
         let texts = table.list_stored(|column, _| format!("{column} text"));
         let casts = table.list_stored(|column, type_name| format!("{column}::{type_name}"));
-        let statements = escape_literal(&format!(
-            "{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT {casts} FROM pg_temp.incoming"
-        ));
-        let body = include_str!("sql/as_owner.sql");
-        let block = format!("DECLARE target regclass := {target}; statements text := {statements}; BEGIN {body} END");
+        let block = as_owner(
+            name,
+            &format!(
+                "{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT {casts} FROM pg_temp.incoming"
+            ),
+        );
         let create = format!("CREATE TEMPORARY TABLE incoming ({texts}) ON COMMIT DROP");
-        (create, "pg_temp.incoming", format!("DO {}", escape_literal(&block)))
+        (create, "pg_temp.incoming", block)
     };
+    constraints::suspend_checks(to)?;
     to.run(&before)?;
     if let Some(from) = from {
         to.call(|client| client.begin_copy_in(&format!("COPY {receiver} {columns} FROM STDIN")))?;
@@ -95,4 +98,15 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
         to.call(Client::finish_copy_in)?;
     }
     to.run(&after)
+}
+
+/// A statement that runs others as the owner of a table. They may read `pg_temp.incoming`.
+pub(crate) fn as_owner(table: &str, statements: &str) -> String {
+    let block = format!(
+        "DECLARE target regclass := {}::regclass; statements text := {}; BEGIN {} END",
+        escape_literal(table),
+        escape_literal(statements),
+        include_str!("sql/as_owner.sql")
+    );
+    format!("DO {}", escape_literal(&block))
 }

@@ -1,5 +1,6 @@
 //! `alluvium ctl import`, from database `postgres` of a peer.
 
+mod assessment;
 mod check;
 mod ddl;
 mod export;
@@ -8,6 +9,7 @@ mod load;
 mod migrations;
 mod moves;
 mod parts;
+mod way_back;
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;

@@ -1,15 +1,15 @@
-//! The check: everything that would not carry over. It only reads the source, and tries the schema in a scratch database.
+//! The check: everything that would not carry over. It only reads the source, and tries the schema, the routines and rows in a scratch database.
 
 use alluvium_base::error::Result;
 use postgres_protocol::escape::escape_literal;
 use serde::Serialize;
 
 use super::switch::{applies_as_importer, risk_of_owners};
-use super::{LARGE_OBJECTS, SOURCE_IDENTITY};
+use super::{LARGE_OBJECTS, SOURCE_IDENTITY, way_back};
 use crate::layout::{SourceTable, with_relations};
 use crate::server::{Server, Side};
 use crate::state::{Plan, Registry};
-use crate::{Context, Direction, StartOptions, Unkeyed, ddl, dump, failure, jobs, roles, schema};
+use crate::{Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, failure, jobs, roles, schema};
 
 /// The locale of the present database, as options of CREATE DATABASE. The columns differ between versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
@@ -28,8 +28,10 @@ const LONG_KEY_BYTES: usize = 2000;
 pub enum Level {
     /// The import cannot begin.
     Error,
-    /// The import can begin only without the object.
+    /// The import can begin only without the object, or with a routine of which a statement fails.
     Unsupported,
+    /// Rows break a constraint, so the import can carry it over only as NOT VALID.
+    Violation,
     /// Something will be different, or needs attention.
     Warning,
 }
@@ -98,6 +100,11 @@ impl<'a> Check<'a> {
         let tried = check.create_scratch(&mut registry.server, &scratch, &locale).and_then(|()| check.schema(&scratch));
         tried.and(registry.server.run(&drop_scratch))?;
         check.tables()?;
+        for table in &way_back::tables_without_equality(&mut check.source)? - &check.plan.left_out {
+            let message =
+                "has no key and a column without equality, so on the way back it is copied whole while writes pause";
+            check.add(Level::Warning, &table, message);
+        }
         if options.follows_ddl {
             check.following_ddl()?;
         }
@@ -159,9 +166,13 @@ impl<'a> Check<'a> {
                      WHERE amname IN ('gin', 'gist', 'spgist'))
              GROUP BY 1",
         );
+        let guarded = assessment::guarded_tables(&mut self.source, &self.options.trusted_roles)?;
+        let mut reader = assessment::reader(&self.source)?;
         for row in self.source.rows(&candidates)? {
             let (table, length) = (row.text(0)?, row.text(1)?);
-            if self.source.exists(&format!("SELECT 1 FROM ONLY {table} WHERE {length} > {LONG_KEY_BYTES} LIMIT 1"))? {
+            if !guarded.contains(table)
+                && reader.exists(&format!("SELECT 1 FROM ONLY {table} WHERE {length} > {LONG_KEY_BYTES} LIMIT 1"))?
+            {
                 self.add(Level::Warning, table, "has primary keys that may be too long for its GIN or GiST index");
             }
         }
@@ -232,7 +243,18 @@ impl<'a> Check<'a> {
                 definitions.extend(jobs::read(&mut self.source)?);
                 self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
                 let trusted = &self.options.trusted_roles;
-                self.findings.extend(schema::check_authors(&mut self.source, &mut scratch, trusted)?);
+                let authors = schema::check_authors(&mut self.source, &mut scratch, trusted)?;
+                self.findings.extend(assessment::routines::check(&mut self.source, &mut scratch)?);
+                // A row would run the very code that these errors refuse.
+                if authors.is_empty() {
+                    self.findings.extend(assessment::rows::check(
+                        context,
+                        &mut self.source,
+                        &mut scratch,
+                        self.options,
+                    )?);
+                }
+                self.findings.extend(authors);
                 let names = with_relations("SELECT name FROM relations");
                 self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
             }

@@ -104,7 +104,7 @@ impl Import<'_> {
     }
 
     /// The streamed tables that the user's names stand for.
-    fn resolve(&mut self, publisher: Side, names: &[String]) -> Result<BTreeSet<String>> {
+    pub(super) fn resolve(&mut self, publisher: Side, names: &[String]) -> Result<BTreeSet<String>> {
         let mut stream = self.stream(publisher);
         let streamed = stream.tables()?;
         let mut tables = BTreeSet::new();

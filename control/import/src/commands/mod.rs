@@ -3,12 +3,14 @@
 pub mod check;
 pub mod copy;
 mod export;
+mod planners;
 mod proof;
 pub mod remove;
 pub mod start;
 pub mod status;
 pub mod switch;
 pub mod verify;
+pub mod way_back;
 
 use alluvium_base::error::Result;
 

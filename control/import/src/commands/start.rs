@@ -5,6 +5,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::Import;
 use super::check::Check;
+use crate::assessment::{Sample, constraints};
 use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
@@ -28,6 +29,10 @@ pub struct StartOptions {
     pub unkeyed: Option<Unkeyed>,
     /// Whether objects that the target refuses are left out.
     pub skips_unsupported: bool,
+    /// The rows of each table that the check tries.
+    pub sample: Sample,
+    /// Whether a constraint that old rows break becomes NOT VALID.
+    pub carries_not_valid: bool,
     /// Whether the user has repeated the changes of the source's schema at the target.
     pub accepts_schema: bool,
     /// Whether schema changes are replicated. The source can then run statements as any role of the target.
@@ -44,8 +49,13 @@ impl StartOptions {
         match findings.iter().map(|finding| finding.level).min() {
             Some(Level::Error) => Err(failure("the check has found errors; nothing was changed")),
             Some(Level::Unsupported) if !self.skips_unsupported => Err(failure(
-                "the check has found unsupported objects; remove them, or leave them out with --skip-unsupported",
+                "the check has found unsupported objects; remove them, or go on without them with --skip-unsupported",
             )),
+            _ if !self.carries_not_valid && findings.iter().any(|finding| finding.level == Level::Violation) => {
+                Err(failure(
+                    "the check has found rows that break constraints; correct them, or keep them with --carry-not-valid",
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -120,7 +130,7 @@ impl Import<'_> {
         }
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
-            self.complete_schema(options.jobs)?;
+            self.complete_schema(options)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
@@ -170,7 +180,7 @@ impl Import<'_> {
             table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
         });
         let connection = options.connection(self.context)?;
-        let mut parameters = format!("copy_jobs = {}", options.jobs);
+        let mut parameters = format!("check_constraints = false, copy_jobs = {}", options.jobs);
         if self.state.plan.follows_ddl {
             ddl::start_capturing(&mut self.source)?;
             parameters +=
@@ -182,7 +192,7 @@ impl Import<'_> {
     }
 
     /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.
-    fn complete_schema(&mut self, jobs: u8) -> Result<()> {
+    fn complete_schema(&mut self, options: &StartOptions) -> Result<()> {
         let (context, mut late) = (self.context, self.dump()?);
         dump::require_unchanged(&self.state.plan.definitions, &late)?;
         late.retain(|definition| self.state.plan.late.contains(&definition.label));
@@ -192,7 +202,7 @@ impl Import<'_> {
         context.say("building indexes");
         stream.hold(None)?;
         let indexes: Vec<&Definition> = late.iter().filter(|definition| definition.builds_index()).collect();
-        let built = schema::build_indexes(context, stream.to, &indexes, jobs)?;
+        let built = schema::build_indexes(context, stream.to, &indexes, options.jobs)?;
         stream.release()?;
 
         // Each table was copied at another time. Foreign keys hold only once the stream has passed the last of them.
@@ -203,8 +213,10 @@ impl Import<'_> {
         context.say("creating foreign keys and triggers");
         stream.hold(None)?;
         for definition in late.iter().filter(|definition| !built.contains(&definition.label)) {
-            schema::create_if_missing(stream.to, definition)?;
+            constraints::create_late(context, stream.to, definition, options)?;
         }
+        context.say("testing the rows against CHECK constraints");
+        constraints::validate_checks(context, stream.to, options)?;
         stream.release()?;
 
         context.say("analyzing tables, and computing materialized views");

@@ -242,13 +242,12 @@ impl Import<'_> {
         let context = self.context;
         let mut stream = self.stream(Side::Target);
         let address = stream.create_reader(&context.target)?;
-        stream.publish(tables)?;
         stream.to.stop_logging()?;
         let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
         if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
         }
-        stream.subscribe(&address.routed(route)?.for_libpq(), &options)
+        super::way_back::create(&mut stream, tables, &address.routed(route)?.for_libpq(), &options)
     }
 
     /// Stops the writes of the old side, and gives the new one all that it lacks.

@@ -10,6 +10,7 @@ use alluvium_replication::client::Row;
 use serde::Serialize;
 
 use super::Import;
+use super::planners::Planners;
 use crate::evidence::{self, Doubt};
 use crate::layout::{Layout, Relation};
 use crate::progress::{self, Meter};
@@ -150,6 +151,8 @@ pub(super) fn compare_tables(
     stream.context.say(format!("comparing the rows of {} tables", tables.len()));
     let has_utf8 = "SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')";
     let is_utf8 = stream.from.exists(has_utf8)? && stream.to.exists(has_utf8)?;
+    let source = if snapshots.from.side == Side::Source { &mut snapshots.from } else { &mut snapshots.to };
+    let planners = &Planners::create(source, tables)?;
     let mut meter = Meter::new(progress::rows);
     let mut outcomes = BTreeMap::new();
     let mut rows = 0;
@@ -160,8 +163,8 @@ pub(super) fn compare_tables(
         snapshots.align(stream, name)?;
         let Snapshots { from, to, .. } = &mut snapshots;
         let mut comparison = match from.side {
-            Side::Source => Comparison { source: from, target: to, is_utf8 },
-            Side::Target => Comparison { source: to, target: from, is_utf8 },
+            Side::Source => Comparison { source: from, target: to, is_utf8, planners },
+            Side::Target => Comparison { source: to, target: from, is_utf8, planners },
         };
         let outcome = comparison.compare(name, table)?;
         rows += outcome.rows;
@@ -176,6 +179,7 @@ struct Comparison<'a> {
     target: &'a mut Server,
     /// Whether a text has the same bytes on both sides.
     is_utf8: bool,
+    planners: &'a Planners,
 }
 
 /// The rows of a result by their first column.
@@ -183,9 +187,12 @@ type Groups = BTreeMap<i64, Row>;
 
 impl Comparison<'_> {
     /// Runs a query on both sides at once.
-    fn groups(&mut self, query: &str) -> Result<[Groups; 2]> {
+    fn groups(&mut self, table: &str, query: &str) -> Result<[Groups; 2]> {
+        let planners = self.planners;
         let read = |server: &mut Server| -> Result<Groups> {
-            server.rows(query)?.into_iter().map(|row| Ok((row.parse::<i64>(0)?, row))).collect()
+            let rows =
+                if server.side == Side::Source { planners.rows(server, table, query) } else { server.rows(query) };
+            rows?.into_iter().map(|row| Ok((row.parse::<i64>(0)?, row))).collect()
         };
         let Self { source, target, .. } = self;
         std::thread::scope(|scope| {
@@ -209,7 +216,7 @@ impl Comparison<'_> {
         let (columns, key) = (table.list(|_| true), table.list(|column| column.is_key));
         let key = if key.is_empty() { &columns } else { &key };
         let (sums, key_hash) = (format!("count(*), sum({})", self.hash(&columns)), self.hash(key));
-        let totals = self.groups(&format!("SELECT 0, {sums} FROM ONLY {name}"))?;
+        let totals = self.groups(name, &format!("SELECT 0, {sums} FROM ONLY {name}"))?;
         let count = |side: &Groups| side.get(&0).map_or(Ok(0), |row| row.parse::<u64>(1));
         let mut outcome = Outcome { rows: count(&totals[0])?, differences: Vec::new() };
         if unequal(&totals).is_empty() {
@@ -218,12 +225,15 @@ impl Comparison<'_> {
         // The number of buckets, and of the rows in one, is about the square root of the table's size.
         let bucket =
             format!("{key_hash} & {}", count(&totals[0])?.max(count(&totals[1])?).isqrt().next_power_of_two() - 1);
-        let buckets = unequal(&self.groups(&format!("SELECT {bucket}, {sums} FROM ONLY {name} GROUP BY 1"))?);
+        let buckets = unequal(&self.groups(name, &format!("SELECT {bucket}, {sums} FROM ONLY {name} GROUP BY 1"))?);
         let buckets = buckets.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
-        let rows = self.groups(&format!(
-            "SELECT {key_hash}, {sums}, min(left(ROW({key})::text, 200) COLLATE \"C\") FROM ONLY {name}
+        let rows = self.groups(
+            name,
+            &format!(
+                "SELECT {key_hash}, {sums}, min(left(ROW({key})::text, 200) COLLATE \"C\") FROM ONLY {name}
              WHERE {bucket} = ANY ('{{{buckets}}}') GROUP BY 1"
-        ))?;
+            ),
+        )?;
         let hashes = unequal(&rows);
         if hashes.is_empty() {
             return Err(failure(format!("{name} has changed during its comparison")));

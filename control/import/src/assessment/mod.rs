@@ -1,0 +1,72 @@
+//! The parts of the check that look beyond definitions: the bodies of routines, and the rows.
+//!
+//! They work in the open transaction of the scratch database, which has all definitions. The constraints are tested again after the copy.
+
+pub mod constraints;
+mod orphans;
+pub mod routines;
+pub mod rows;
+
+use std::collections::BTreeSet;
+
+use alluvium_base::error::Result;
+use postgres_protocol::escape::escape_literal;
+
+use crate::layout::with_relations;
+use crate::server::Server;
+
+/// The rows of each table that the check tries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sample {
+    /// About so many, from random pages.
+    Rows(u64),
+    /// All of them.
+    All,
+}
+
+impl std::str::FromStr for Sample {
+    type Err = String;
+
+    fn from_str(text: &str) -> std::result::Result<Self, String> {
+        match text {
+            "all" => Ok(Self::All),
+            _ => text.parse().map(Self::Rows).map_err(|_| "expected a number or `all`".to_owned()),
+        }
+    }
+}
+
+impl Sample {
+    /// The clauses that follow the name of a table in a query.
+    fn clauses(self, estimated_rows: u64) -> String {
+        match self {
+            Self::All => String::new(),
+            Self::Rows(rows) if estimated_rows <= rows => format!("LIMIT {rows}"),
+            Self::Rows(rows) => {
+                format!("TABLESAMPLE SYSTEM ({}) LIMIT {rows}", 100.0 * rows as f64 / estimated_rows as f64)
+            }
+        }
+    }
+}
+
+/// A query that can also read `untrusted`, the roles of the source whose code must not run as the importing role.
+fn with_untrusted(query: &str, trusted: &[String]) -> String {
+    let trusted = Vec::from_iter(trusted.iter().map(|role| escape_literal(role))).join(", ");
+    with_relations(&format!(
+        ", untrusted AS (
+             SELECT oid FROM pg_roles WHERE NOT rolsuper AND rolname <> current_user AND rolname <> ALL (ARRAY[{trusted}]::name[]))
+         {query}"
+    ))
+}
+
+/// The tables of the source that the check must not query, because the planner could run code of a role that is not `trusted`.
+pub(crate) fn guarded_tables(source: &mut Server, trusted: &[String]) -> Result<BTreeSet<String>> {
+    source.names(&with_untrusted(include_str!("guarded_tables.sql"), trusted))
+}
+
+/// A session for queries on the other tables.
+pub(crate) fn reader(source: &Server) -> Result<Server> {
+    let mut reader = source.sibling()?;
+    // The planner would otherwise simplify CHECK constraints too.
+    reader.run("SET constraint_exclusion = off; SET default_transaction_read_only = on")?;
+    Ok(reader)
+}

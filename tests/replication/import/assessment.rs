@@ -1,0 +1,40 @@
+//! The check of routines and rows, and constraints that old rows break.
+
+use super::Move;
+use crate::replication::run;
+
+#[test]
+fn failing_statements_and_rows_are_named_and_broken_constraints_are_carried_over() {
+    let import = Move::new("postgres", "app");
+    run(import.source, include_str!("assessment.sql"));
+    let findings = [
+        "unsupported: FUNCTION public.audited(): `SELECT query_to_xml(new.name, true, true, '')` in line 2 would fail in the trigger of",
+        "violation: CONSTRAINT recent_enough of public.offers_1",
+        "violation: CONSTRAINT is_recent of DOMAIN public.moment",
+        "violation: CONSTRAINT offers_zone_fkey of public.offers: key (zone)=(gone) is not present",
+        r#"error: COLUMN "public"."invoices"."vat": is computed anew"#,
+        r#"error: "public"."prices_low": has a row that cannot be imported"#,
+        r#"warning: "public"."trap": its rows are not tried"#,
+        "warning: CONSTRAINT is_known of public.addresses: is not immutable; the way back stops",
+    ];
+    let text = import.fails(&["--check", "--unkeyed", "full", "--sample-rows", "all"], &findings);
+    assert_eq!(text.matches("violation: ").count(), 4, "{text}");
+
+    run(import.source, "DROP TABLE invoices, prices");
+    let start = |more: &[&'static str]| [&["--unkeyed", "full", "--skip-unsupported"][..], more].concat();
+    import.fails(&start(&[]), &["the check has found rows that break constraints"]);
+    import.fails(&start(&["--sample-rows", "0"]), &["offers_zone_fkey", "The copied rows are kept"]);
+    import.ctl(&start(&["--carry-not-valid"]));
+    run(import.source, "UPDATE addresses SET id = 2");
+    import.ctl(&["verify"]);
+    import.ctl(&["cutover"]);
+    assert_eq!(run(import.source, "SELECT is_called FROM alarms"), "f");
+    let invalid = "SELECT DISTINCT conname FROM pg_constraint WHERE NOT convalidated ORDER BY 1";
+    assert_eq!(
+        import.at_target(invalid),
+        "customers_id_check\nis_recent\nis_upper\noffers_zone_fkey\nrecent_enough\nvisits_zone_fkey"
+    );
+    import.at_target(
+        "DO $$ BEGIN INSERT INTO offers VALUES (2, '2000-01-01'); ASSERT false; EXCEPTION WHEN check_violation THEN END $$",
+    );
+}
