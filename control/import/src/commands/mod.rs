@@ -1,17 +1,23 @@
 //! The commands, and the sessions that they share.
 
 pub mod check;
+pub mod copy;
+mod export;
+mod planners;
+mod proof;
 pub mod remove;
 pub mod start;
 pub mod status;
 pub mod switch;
 pub mod verify;
+pub mod way_back;
 
 use alluvium_base::error::Result;
 
 use crate::dump::{self, Definition};
+use crate::layout::Layout;
 use crate::server::{Server, Side};
-use crate::state::State;
+use crate::state::{Registry, State};
 use crate::stream::Stream;
 use crate::{Context, Step, failure, roles};
 
@@ -30,6 +36,9 @@ struct Import<'a> {
 impl<'a> Import<'a> {
     fn connect(context: &'a Context, state: &'a mut State) -> Result<Self> {
         let source = claim_source(context, state)?;
+        if !state.beside_target(context, Registry::has_database)? {
+            return Err(failure(format!("{} does not exist", context.target.location())));
+        }
         let target = Server::claim(Side::Target, &context.target, &state.name, &context.interrupt)?;
         Ok(Self { context, state, source, target })
     }
@@ -47,6 +56,13 @@ impl<'a> Import<'a> {
             from,
             to,
         }
+    }
+
+    /// The relations of a side, after a check that the other one has them too.
+    fn shared_layout(&mut self, side: Side) -> Result<Layout> {
+        let left_out = self.state.plan.left_out.clone();
+        let stream = self.stream(side);
+        Layout::shared(stream.from, stream.to, &left_out)
     }
 
     fn synchronize_roles(&mut self) -> Result<()> {
@@ -70,7 +86,7 @@ impl<'a> Import<'a> {
 fn claim_source(context: &Context, state: &State) -> Result<Server> {
     let mut source = Server::claim(Side::Source, &context.source, &state.name, &context.interrupt)?;
     if source.value::<String>(SOURCE_IDENTITY)? != state.plan.source_identity {
-        return Err(failure(format!("{} is not the source of this import", context.source.location())));
+        return Err(failure(format!("{} is not the source of this {}", context.source.location(), context.direction)));
     }
     Ok(source)
 }

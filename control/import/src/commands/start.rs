@@ -5,11 +5,12 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::Import;
 use super::check::Check;
+use crate::assessment::{Sample, constraints};
 use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::state::Registry;
-use crate::{Context, Finding, Level, Step, ddl, failure, fence, schema, transfer};
+use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, transfer};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -28,6 +29,10 @@ pub struct StartOptions {
     pub unkeyed: Option<Unkeyed>,
     /// Whether objects that the target refuses are left out.
     pub skips_unsupported: bool,
+    /// The rows of each table that the check tries.
+    pub sample: Sample,
+    /// Whether a constraint that old rows break becomes NOT VALID.
+    pub carries_not_valid: bool,
     /// Whether the user has repeated the changes of the source's schema at the target.
     pub accepts_schema: bool,
     /// Whether schema changes are replicated. The source can then run statements as any role of the target.
@@ -44,8 +49,13 @@ impl StartOptions {
         match findings.iter().map(|finding| finding.level).min() {
             Some(Level::Error) => Err(failure("the check has found errors; nothing was changed")),
             Some(Level::Unsupported) if !self.skips_unsupported => Err(failure(
-                "the check has found unsupported objects; remove them, or leave them out with --skip-unsupported",
+                "the check has found unsupported objects; remove them, or go on without them with --skip-unsupported",
             )),
+            _ if !self.carries_not_valid && findings.iter().any(|finding| finding.level == Level::Violation) => {
+                Err(failure(
+                    "the check has found rows that break constraints; correct them, or keep them with --carry-not-valid",
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -70,13 +80,18 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
             return Err(failure("this import has begun without --follow-ddl"));
         }
         if state.step == Step::Schema
-            && let Some(locale) = &state.plan.database_options
-            && !state.registry.has_database()?
+            && let Some(locale) = state.plan.database_options.clone()
+            && !state.beside_target(context, Registry::has_database)?
         {
             let database = escape_identifier(context.target.database());
-            state.registry.server.run(&format!("CREATE DATABASE {database} TEMPLATE template0 {locale}"))?;
+            let create = format!("CREATE DATABASE {database} TEMPLATE template0 {locale}");
+            state.beside_target(context, |target| target.server.run(&create))?;
         }
-        Import::connect(context, state)?.advance(options)
+        let mut import = Import::connect(context, state)?;
+        match context.direction {
+            Direction::Import => import.advance(options),
+            Direction::Export => import.advance_export(options),
+        }
     })
 }
 
@@ -97,6 +112,7 @@ impl Import<'_> {
             require_none(&schema::check_authors(&mut self.source, &mut self.target, &options.trusted_roles)?)?;
             self.state.plan.definitions = dump::hashes(&self.dump()?);
             Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
+            self.state.expire_verification()?;
             self.state.enter(self.state.step)?;
         } else {
             self.require_unchanged_schema()?;
@@ -114,14 +130,15 @@ impl Import<'_> {
         }
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
-            self.complete_schema(options.jobs)?;
+            self.complete_schema(options)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
-        self.stream(Side::Source).catch_up().map(drop)
+        self.stream(Side::Source).catch_up()?;
+        self.repair_marked_tables()
     }
 
-    fn prepare_source(&mut self) -> Result<()> {
+    pub(super) fn prepare_source(&mut self) -> Result<()> {
         if !fence::exists(&mut self.source, &self.state.name)? {
             fence::create(&mut self.source, &self.state.name)?;
         }
@@ -163,7 +180,7 @@ impl Import<'_> {
             table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
         });
         let connection = options.connection(self.context)?;
-        let mut parameters = format!("copy_jobs = {}", options.jobs);
+        let mut parameters = format!("check_constraints = false, copy_jobs = {}", options.jobs);
         if self.state.plan.follows_ddl {
             ddl::start_capturing(&mut self.source)?;
             parameters +=
@@ -175,7 +192,7 @@ impl Import<'_> {
     }
 
     /// Creates all that follows the rows. The subscription is held meanwhile, or its locks could deadlock with those of DDL.
-    fn complete_schema(&mut self, jobs: u8) -> Result<()> {
+    fn complete_schema(&mut self, options: &StartOptions) -> Result<()> {
         let (context, mut late) = (self.context, self.dump()?);
         dump::require_unchanged(&self.state.plan.definitions, &late)?;
         late.retain(|definition| self.state.plan.late.contains(&definition.label));
@@ -185,7 +202,7 @@ impl Import<'_> {
         context.say("building indexes");
         stream.hold(None)?;
         let indexes: Vec<&Definition> = late.iter().filter(|definition| definition.builds_index()).collect();
-        let built = schema::build_indexes(context, stream.to, &indexes, jobs)?;
+        let built = schema::build_indexes(context, stream.to, &indexes, options.jobs)?;
         stream.release()?;
 
         // Each table was copied at another time. Foreign keys hold only once the stream has passed the last of them.
@@ -196,8 +213,10 @@ impl Import<'_> {
         context.say("creating foreign keys and triggers");
         stream.hold(None)?;
         for definition in late.iter().filter(|definition| !built.contains(&definition.label)) {
-            schema::create_if_missing(stream.to, definition)?;
+            constraints::create_late(context, stream.to, definition, options)?;
         }
+        context.say("testing the rows against CHECK constraints");
+        constraints::validate_checks(context, stream.to, options)?;
         stream.release()?;
 
         context.say("analyzing tables, and computing materialized views");

@@ -14,8 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError};
-use postgres_protocol::escape::{escape_identifier, escape_literal};
-use postgres_protocol::password::scram_sha_256;
 
 use super::{Import, LARGE_OBJECTS};
 use crate::layout::{Layout, with_relations};
@@ -23,16 +21,14 @@ use crate::server::{Server, Side};
 use crate::state::Registry;
 use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, stream, transfer};
 
-/// Writes are paused once the subscriber needs less than this to catch up, or after so many rounds.
-const SMALL_LAG: Duration = Duration::from_millis(200);
-const MAX_ROUNDS: usize = 10;
-
 /// The options of [`cut_over`] and [`roll_back`].
 pub struct SwitchOptions {
     /// The pause of writes after which the attempt is given up.
     pub timeout: Duration,
     /// A shell command to run as soon as the new side accepts writes.
     pub then: Option<String>,
+    /// Whether the writes move even if the rows of the two sides are not known to be equal.
+    pub risks_wrong_rows: bool,
 }
 
 /// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
@@ -87,12 +83,20 @@ pub(super) fn applies_as_importer(source: &mut Server) -> Result<bool> {
     Ok(source.version < 16 || source.exists("SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity")?)
 }
 
-/// A message that names the owners that are not `trusted`, and would gain the rights of the importing role. The checks, indexes and
+/// A message that names the owners that are not `trusted`, and would gain the rights of the importing role.
+pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
+    let owners = untrusted_owners(source)?;
+    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
+    let risk = "roles that own or can create tables, types or code can run code as the importing role at the source";
+    Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
+}
+
+/// The roles whose code can run for a replicated row, and that lack the rights of the session's role. The checks, indexes and
 /// triggers of logged tables can reach any routine, operator, type or view, and the bodies of routines do not record which. A role that owns a
 /// schema, or may create objects in it, can later replace or overload these.
-pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) -> Result<Option<String>> {
+pub(super) fn untrusted_owners(source: &mut Server) -> Result<BTreeSet<String>> {
     let membership = if source.version < 16 { "MEMBER" } else { "SET" };
-    let owners = source.names(&with_relations(&format!(
+    source.names(&with_relations(&format!(
         "SELECT DISTINCT CASE owner WHEN 0 THEN 'public' ELSE pg_get_userbyid(owner) END FROM (
              SELECT relowner, 0::oid FROM relations WHERE relkind <> 'S' AND relpersistence = 'p'
              UNION ALL SELECT relowner, relnamespace FROM pg_class WHERE relkind IN ('v', 'c')
@@ -104,10 +108,7 @@ pub(super) fn risk_of_owners(source: &mut Server, trusted: &BTreeSet<String>) ->
                      LATERAL (SELECT nspowner UNION SELECT grantee FROM aclexplode(nspacl) WHERE privilege_type = 'CREATE') creators (role)
                  WHERE datname = current_database()) objects (owner, schema)
          WHERE NOT pg_is_other_temp_schema(schema) AND (owner = 0 OR NOT pg_has_role(owner, current_user, '{membership}'))"
-    )))?;
-    let options = Vec::from_iter(owners.difference(trusted).map(|role| format!("--trust-role {role}"))).join(" ");
-    let risk = "roles that own or can create tables, types or code can run code as the importing role at the source";
-    Ok((!options.is_empty()).then(|| format!("{risk}; accept this at the cutover with {options}")))
+    )))
 }
 
 /// The relations of the old side before the pause.
@@ -131,12 +132,12 @@ impl Import<'_> {
             self.state.plan.has_way_back = old == Side::Target || way_back.is_some();
             let token = self.target.random_text()?;
             self.state.enter(during)?;
-            let paused_at = self.prepare(old, way_back, options.timeout).and_then(|prepared| {
+            let paused_at = self.prepare(old, way_back, options).and_then(|prepared| {
                 self.context.say(format!("pausing writes at the {old}"));
                 let begun = now();
                 (self.source.deadline, self.target.deadline) =
                     (Some(begun + options.timeout), Some(begun + options.timeout));
-                self.hand_over(old, &prepared, &token).map(|()| begun)
+                self.hand_over(old, &prepared, &token, options).map(|()| begun)
             });
             (self.source.deadline, self.target.deadline) = (None, None);
             let paused_at = paused_at.map_err(|error| self.undo_failed(old, &token, &error))?;
@@ -155,7 +156,7 @@ impl Import<'_> {
     }
 
     /// Does all that is possible while the application is still writing.
-    fn prepare(&mut self, old: Side, way_back: Option<&str>, timeout: Duration) -> Result<Prepared> {
+    fn prepare(&mut self, old: Side, way_back: Option<&str>, options: &SwitchOptions) -> Result<Prepared> {
         let (context, left_out) = (self.context, self.state.plan.left_out.clone());
         context.say("comparing the schemas");
         if old == Side::Source {
@@ -175,29 +176,30 @@ impl Import<'_> {
             return Err(failure(format!("slot {} at the {old} is missing or lost", stream.name)));
         }
         let (layout, streamed) = (Layout::shared(stream.from, stream.to, &left_out)?, stream.tables()?);
-        if old == Side::Target {
-            // The rows of a table or partition that the target has dropped would return.
-            Layout::shared(stream.to, stream.from, &left_out)?;
-        }
+        // The rows of a table or partition that the old side has dropped would return.
+        Layout::shared(stream.to, stream.from, &left_out)?;
         if self.state.plan.has_way_back {
             transfer::require_replica_role(&self.source, &layout, &streamed)?;
+        }
+        if options.risks_wrong_rows {
+            context.say("warning: --risk-wrong-rows is given, so the two sides may have different rows");
+        } else {
+            self.prove_before_pause(old)?;
         }
         if let Some(route) = way_back {
             context.say("preparing the way back");
             self.prepare_way_back(route, &streamed)?;
         }
         context.say(format!("preparing the {old}, and catching up"));
-        let mut stream = self.stream(old);
-        fence::add_triggers(stream.from)?;
-        transfer::copy_sequences(&mut stream, &layout)?;
-        let mut lag = Duration::MAX;
-        for _ in 0..MAX_ROUNDS {
-            lag = stream.catch_up()?;
-            if lag < SMALL_LAG {
-                break;
-            }
+        fence::add_triggers(self.stream(old).from)?;
+        if old == Side::Source {
+            // The steps above may have waited for the locks of a migration.
+            self.require_unchanged_schema()?;
         }
-        if lag > timeout {
+        let mut stream = self.stream(old);
+        transfer::copy_sequences(&mut stream, &layout)?;
+        let lag = stream.catch_up_closely()?;
+        if lag > options.timeout {
             return Err(failure(format!(
                 "the {} stays {lag:.1?} behind, which is more than --timeout",
                 stream.to.side
@@ -205,6 +207,8 @@ impl Import<'_> {
         }
         if old == Side::Source {
             self.synchronize_roles()?;
+        }
+        if old == Side::Source && self.target.is_alluvium {
             jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
         }
         if way_back.is_some() {
@@ -226,7 +230,7 @@ impl Import<'_> {
             .map_or(Ok(()), |name| Err(failure(format!("subscription {name} writes to the {old}; disable it"))))
     }
 
-    /// Creates the way back, disabled and without its slot. The source gets a role of its own, and never the superuser's password.
+    /// Creates the way back, disabled and without its slot.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
         let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
@@ -237,25 +241,17 @@ impl Import<'_> {
         }
         let context = self.context;
         let mut stream = self.stream(Side::Target);
-        let (role, password) = (stream.name.clone(), stream.from.random_text()?);
-        stream.from.run(&format!(
-            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD {}; GRANT CONNECT ON DATABASE {} TO {role}",
-            escape_literal(&scram_sha_256(password.as_bytes())),
-            escape_identifier(context.target.database())
-        ))?;
-        stream.publish(tables)?;
+        let address = stream.create_reader(&context.target)?;
         stream.to.stop_logging()?;
         let mut options = "copy_data = false, create_slot = false, enabled = false, streaming = off".to_owned();
         if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
         }
-        let address =
-            context.target.with("user", &role).with("password", &password).with("sslcert", "").with("sslkey", "");
-        stream.subscribe(&address.routed(route)?.for_libpq(), &options)
+        super::way_back::create(&mut stream, tables, &address.routed(route)?.for_libpq(), &options)
     }
 
     /// Stops the writes of the old side, and gives the new one all that it lacks.
-    fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str) -> Result<()> {
+    fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str, options: &SwitchOptions) -> Result<()> {
         let left_out = self.state.plan.left_out.clone();
         let mut stream = self.stream(old);
         fence::close(stream.from, token)?;
@@ -272,6 +268,11 @@ impl Import<'_> {
         if old == Side::Source && self.state.plan.has_way_back {
             let slot = self.state.stream_name(Side::Target);
             self.target.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
+            self.stamp_way_back()?;
+        }
+        // This comes last, because the fence does not stop the DDL of a session that asks for READ WRITE.
+        if !options.risks_wrong_rows {
+            self.prove_during_pause(old, &prepared.layout, &prepared.streamed)?;
         }
         Ok(())
     }
@@ -284,8 +285,9 @@ impl Import<'_> {
         let mut stream = self.stream(old);
         fence::end_sessions(stream.to)?;
         context.say(format!("the {} accepts writes", stream.to.side));
-        let target = if old == Side::Source { &mut *stream.to } else { &mut *stream.from };
-        jobs::set_running(target, old == Side::Source)?;
+        let moves_in = stream.to.is_alluvium;
+        let alluvium = if moves_in { &mut *stream.to } else { &mut *stream.from };
+        jobs::set_running(alluvium, moves_in)?;
         if let Some(command) = &options.then {
             let failed = |reason: String| failure(format!("the writes have moved, but --then has failed: {reason}"));
             let status = Command::new("sh").arg("-c").arg(command).stdout(std::io::stderr()).status();
@@ -338,14 +340,7 @@ impl Import<'_> {
     /// Undoes this command's switch after an error, and returns the error to report. It needs new sessions and a new interrupt.
     fn undo_failed(&mut self, old: Side, token: &str, error: &SqlError) -> SqlError {
         let (context, name) = (self.context, self.state.name.clone());
-        let claim = |side: Side| {
-            Server::claim(
-                side,
-                if side == Side::Source { &context.source } else { &context.target },
-                &name,
-                &Arc::default(),
-            )
-        };
+        let claim = |side: Side| Server::claim(side, context.address(side), &name, &Arc::default());
         let reopened = claim(old).and_then(|mut server| match fence::closed_by(&mut server)? {
             // This command has lost its lock, and the other one may have opened the new side.
             Some(other) if other != token => Err(failure("another command has taken over")),
