@@ -10,8 +10,8 @@
 //! | body | `02` chunk | a chunk of the frames |
 //!
 //! ```text
-//! header   offset · bytes of frames and new descriptions · changes · database · xid · time · flags u8 (1: standalone, 2: origin) ·
-//!          with an origin, its name and LSN · root of the body, or 0 · count · the segment's number for each description
+//! header   offset · bytes of frames and new descriptions · changes · database · xid · time · flags u8 (1: standalone, 2: origin, 4: gap) ·
+//!          with an origin, its name and LSN · with a gap, its length · root of the body, or 0 · count · the segment's number for each description
 //! frame    length · count · the commit's index of each description · the change
 //! ```
 
@@ -41,6 +41,7 @@ const _: () = assert!(INLINE_BYTES / CHUNK_BYTES + 2 <= u8::MAX as usize);
 
 const STANDALONE: u8 = 1;
 const HAS_ORIGIN: u8 = 2;
+const HAS_GAP: u8 = 4;
 
 /// The key of any row but a commit's. It precedes the keys of the commit of that number.
 pub(crate) fn key(tag: u8, number: u64) -> [u8; 9] {
@@ -110,15 +111,19 @@ impl Header {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let FeedCommit { changes, database, xid, time_us, is_transactional, .. } = self.commit;
+        let FeedCommit { changes, gap_bytes, database, xid, time_us, is_transactional, .. } = self.commit;
         for number in [self.offset, self.bytes, changes, database.into(), xid.into(), time_us.cast_unsigned()] {
             put_varint(out, number);
         }
         let standalone = if is_transactional { 0 } else { STANDALONE };
-        out.push(standalone | if self.commit.origin.is_some() { HAS_ORIGIN } else { 0 });
+        let has_gap = if gap_bytes > 0 { HAS_GAP } else { 0 };
+        out.push(standalone | has_gap | if self.commit.origin.is_some() { HAS_ORIGIN } else { 0 });
         if let Some(origin) = &self.commit.origin {
             put_bytes(out, origin.name.as_bytes());
             put_varint(out, origin.lsn.0);
+        }
+        if gap_bytes > 0 {
+            put_varint(out, gap_bytes.into());
         }
         put_varint(out, self.body.map_or(0, |tree| tree.0.0));
         put_list(out, &self.descriptions);
@@ -128,7 +133,7 @@ impl Header {
         let (offset, bytes, changes) = (input.varint()?, input.varint()?, u64::from(take_u32(input)?));
         let (database, xid, time_us) = (take_u32(input)?, take_u32(input)?, input.varint()?.cast_signed());
         let flags = input.byte()?;
-        if flags & !(STANDALONE | HAS_ORIGIN) != 0 {
+        if flags & !(STANDALONE | HAS_ORIGIN | HAS_GAP) != 0 {
             return Err(DecodeError("a commit in the change feed has unknown flags"));
         }
         let mut origin = None;
@@ -136,9 +141,10 @@ impl Header {
             let name = std::str::from_utf8(input.bytes()?).map_err(|_| DecodeError("an origin is not UTF-8"))?;
             origin = Some(Origin { name: name.to_owned(), lsn: Lsn(input.varint()?) });
         }
+        let gap_bytes = if flags & HAS_GAP != 0 { take_u32(input)? } else { 0 };
         let body = Some(TreeId(PageNo(input.varint()?))).filter(|tree| tree.0.0 != 0);
         let is_transactional = flags & STANDALONE == 0;
-        let commit = FeedCommit { start_lsn, changes, database, xid, time_us, origin, is_transactional };
+        let commit = FeedCommit { start_lsn, changes, gap_bytes, database, xid, time_us, origin, is_transactional };
         Ok(Self { commit, offset, bytes, body, descriptions: take_list(input)? })
     }
 }

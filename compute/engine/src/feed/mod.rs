@@ -35,6 +35,8 @@ pub(crate) struct Captured {
     /// Present for a change outside a transaction. It gets the position of that change.
     pub(crate) standalone: Option<Arc<OnceLock<Lsn>>>,
     pub(crate) changes: u64,
+    /// The greatest [`NewChange::message_bytes`], including that of changes that were undone.
+    pub(crate) message_bytes: usize,
     /// The size of all their frames, and of the descriptions in `body`.
     pub(crate) bytes: u64,
     /// The tree that has taken the next two fields, if the commit is large.
@@ -129,8 +131,8 @@ impl ChangeFeed for Feed {
         self.floor()
     }
 
-    fn append(&self, database: u32, change: &[u8]) -> Result<Lsn> {
+    fn append(&self, change: NewChange<'_>) -> Result<Lsn> {
         let transaction = EngineTransaction::begin(self.0.clone(), TransactionOptions::default(), Arc::default())?;
-        transaction.commit_standalone(NewChange { database, xid: 0, descriptions: &[], bytes: change })
+        transaction.commit_standalone(change)
     }
 }

@@ -27,6 +27,10 @@ const LEAST_BODY_BYTES: u64 = 64 << 10;
 const LEAST_DESCRIPTION_BYTES: u64 = 1 << 10;
 /// An open segment below this size is not dropped: the next commit would begin another.
 const KEPT_BYTES: u64 = SEGMENT_BYTES / 64;
+/// The longest [`FeedCommit::gap_bytes`]. The padding of a batch is built in memory, inside the sequencer.
+const MAX_GAP_BYTES: usize = 16 << 20;
+/// The length of the message that names an origin, without the name.
+const ORIGIN_MESSAGE_BYTES: usize = 10;
 
 /// The end of the feed. It is locked only by the holder of the sequencer.
 #[derive(Default)]
@@ -99,7 +103,9 @@ impl Sequencer {
         writer.segment = Some(open.tree);
         btree::apply_sorted(writer, &prepared, rows)?;
         *end_lsn = header.commit.end_lsn();
-        writer.pad(end_lsn.since(header.commit.start_lsn) as usize);
+        // A message outside a transaction has the position of the end, so the next commit must keep that distance too.
+        let trailing_bytes = if header.commit.is_transactional { 0 } else { header.commit.gap_bytes as usize };
+        writer.pad(end_lsn.since(header.commit.start_lsn) as usize + trailing_bytes);
 
         for (number, description) in &new {
             open.descriptions.insert(description.hash, *number);
@@ -160,9 +166,11 @@ impl OpenSegment {
                 number
             }));
         }
+        let origin_bytes = captured.origin.as_ref().map_or(0, |origin| ORIGIN_MESSAGE_BYTES + origin.name.len());
         let commit = FeedCommit {
             start_lsn,
             changes: captured.changes,
+            gap_bytes: captured.message_bytes.max(origin_bytes).min(MAX_GAP_BYTES) as u32,
             database: captured.database,
             xid: captured.xid,
             time_us: commit_time_us.cast_signed() - FROM_1970_TO_2000_US,

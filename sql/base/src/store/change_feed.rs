@@ -47,6 +47,8 @@ pub struct NewChange<'a> {
     pub xid: u32,
     pub descriptions: &'a [&'a FeedDescription],
     pub bytes: &'a [u8],
+    /// The length that an output plugin's message for it is expected to have at most. See [`FeedCommit::gap_bytes`].
+    pub message_bytes: usize,
 }
 
 /// A transaction in the feed.
@@ -56,6 +58,11 @@ pub struct FeedCommit {
     pub start_lsn: Lsn,
     /// The number of its changes, at least 1.
     pub changes: u64,
+    /// The unused positions between its last change and the commit: the length of its longest message.
+    ///
+    /// Many consumers confirm the position of a message plus its length. If that passed the commit, they would lose the rest of the
+    /// transaction when they start again.
+    pub gap_bytes: u32,
     /// The OID of its database.
     pub database: u32,
     /// The low half of its transaction number; 0 for a message outside a transaction.
@@ -75,12 +82,12 @@ impl FeedCommit {
 
     /// The position of the commit itself.
     pub fn commit_lsn(&self) -> Lsn {
-        self.start_lsn.advance(self.changes + 1)
+        self.start_lsn.advance(self.changes + u64::from(self.gap_bytes) + 1)
     }
 
     /// The first position after it.
     pub fn end_lsn(&self) -> Lsn {
-        self.start_lsn.advance(self.changes + 2)
+        self.commit_lsn().advance(1)
     }
 }
 
@@ -126,5 +133,5 @@ pub trait ChangeFeed: Send + Sync {
     /// 25006 on a replica.
     fn trim(&self, below: Lsn) -> Result<Lsn>;
     /// Commits one change outside any transaction, and returns its position. It may not be durable yet. 25006 on a replica.
-    fn append(&self, database: u32, change: &[u8]) -> Result<Lsn>;
+    fn append(&self, change: NewChange<'_>) -> Result<Lsn>;
 }

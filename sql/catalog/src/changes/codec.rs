@@ -92,6 +92,27 @@ fn put_value(value: &Datum, column: &ColumnDescription, out: &mut Vec<u8>) {
     }
 }
 
+/// Calls `visit` for each value of a stored row change, with the position of its column in the description and its stored length.
+/// An unchanged value has no length, like NULL.
+pub(super) fn for_each_length(
+    change: &[u8],
+    description: &Description,
+    mut visit: impl FnMut(usize, Option<usize>),
+) -> Result<()> {
+    let mut input = Input::new(change);
+    let kind = input.byte().map_err(damaged)?;
+    input.take(description.publications.iter().filter(|by| by.has_filter).count()).map_err(damaged)?;
+    let columns = &description.table.columns;
+    let old = (0..columns.len()).filter(|at| kind & HAS_OLD != 0 && columns[*at].is_identity);
+    let new = (0..columns.len()).filter(|_| kind & !(HAS_OLD | HALF) != RowAction::Delete as u8);
+    for at in old.chain(new) {
+        let length = input.varint().map_err(damaged)?.checked_sub(EMPTY).map(|length| length as usize);
+        input.take(length.unwrap_or(0)).map_err(damaged)?;
+        visit(at, length);
+    }
+    Ok(())
+}
+
 fn pack(first: bool, second: bool) -> u8 {
     u8::from(first) + 2 * u8::from(second)
 }

@@ -10,6 +10,7 @@ mod ddl;
 mod decodable;
 mod describe;
 mod description;
+mod message_sizes;
 mod reader;
 mod route;
 
@@ -22,6 +23,7 @@ pub use self::all_tables::new_tables_lock;
 pub use self::codec::{RowChangeEncoder, encode_message, encode_truncate};
 pub use self::ddl::DdlRow;
 pub use self::description::{AncestorDescription, ColumnDescription, Description, Publishing, TableDescription};
+pub use self::message_sizes::MessageSizes;
 pub use self::reader::ChangeReader;
 pub use self::route::Route;
 

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{FeedDescription, NewChange, Statement};
-use alluvium_catalog::changes::{Description, FilterResult, RowAction, RowChangeEncoder, encode_truncate};
+use alluvium_catalog::changes::{
+    Description, FilterResult, MessageSizes, RowAction, RowChangeEncoder, encode_truncate,
+};
 use alluvium_catalog::{Catalog, Oid, Published, PublishedActions, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::bind;
@@ -33,6 +35,7 @@ pub struct TableCapture {
     is_unconditional: bool,
     description: Description,
     stored: FeedDescription,
+    sizes: MessageSizes,
     /// The positions of the columns of the replica identity.
     identity: Vec<usize>,
     errors: IdentityErrors,
@@ -89,6 +92,7 @@ impl TableCapture {
             database: catalog.database_oid(),
             is_unconditional,
             stored: description.encode()?,
+            sizes: MessageSizes::new(&description, is_unconditional),
             errors: IdentityErrors::new(table, &identity, published),
             filters: filters.collect::<Result<_>>()?,
             description,
@@ -113,7 +117,14 @@ impl TableCapture {
         let descriptions: Vec<&FeedDescription> = wanted.map(|table| &table.stored).collect();
         let Some(first) = tables.first().filter(|_| !descriptions.is_empty()) else { return Ok(()) };
         let (xid, bytes) = (eval.session.new_row_version()?.writer, encode_truncate(cascade, restart_identity));
-        statement.capture(NewChange { database: first.database, xid, descriptions: &descriptions, bytes: &bytes })
+        let message_bytes = tables.iter().map(|table| table.sizes.of_truncate()).sum();
+        statement.capture(NewChange {
+            database: first.database,
+            xid,
+            descriptions: &descriptions,
+            bytes: &bytes,
+            message_bytes,
+        })
     }
 
     fn wants(&self, is_in: impl Fn(PublishedActions) -> bool) -> bool {
@@ -157,7 +168,14 @@ impl TableCapture {
 
     fn queue(&self, bytes: &[u8], statement: &Statement, eval: &EvalContext) -> Result<()> {
         let xid = eval.session.new_row_version()?.writer;
-        statement.capture(NewChange { database: self.database, xid, descriptions: &[&self.stored], bytes })
+        let message_bytes = self.sizes.of_row(bytes, &self.description)?;
+        statement.capture(NewChange {
+            database: self.database,
+            xid,
+            descriptions: &[&self.stored],
+            bytes,
+            message_bytes,
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::NewChange;
-use alluvium_catalog::changes::encode_message;
+use alluvium_catalog::changes::{MessageSizes, encode_message};
 use alluvium_types::Datum;
 
 use crate::SessionContext;
@@ -31,15 +31,17 @@ impl SessionContext {
         }
         let _reserved = alluvium_base::memory::reserve(2 * content.len())?;
         let bytes = encode_message(prefix, content);
+        let message_bytes = MessageSizes::of_message(&bytes);
+        let change = NewChange { database: self.database, xid: 0, descriptions: &[], bytes: &bytes, message_bytes };
         if !is_transactional {
             // After a failover, an undurable position would belong to another change.
-            let position = store.change_feed()?.append(self.database, &bytes)?;
+            let position = store.change_feed()?.append(change)?;
             return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));
         }
         let xid = self.assign_transaction_number()? as u32;
         let transaction = self.transaction().ok_or_else(|| SqlError::internal("a message has no transaction"))?;
         self.note_work(true, false);
-        transaction.capture(NewChange { database: self.database, xid, descriptions: &[], bytes: &bytes })?;
+        transaction.capture(NewChange { xid, ..change })?;
         Ok(Datum::PgLsn(store.visible_lsn().0))
     }
 }

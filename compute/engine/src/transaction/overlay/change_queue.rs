@@ -63,6 +63,7 @@ impl ChangeQueue {
         }
         let indexes: SmallVec<[u32; 1]> =
             change.descriptions.iter().map(|description| self.index(description)).collect::<Result<_>>()?;
+        self.captured.message_bytes = self.captured.message_bytes.max(change.message_bytes);
         self.list.clear();
         put_list(&mut self.list, &indexes);
         let Captured { database, xid, changes, bytes, frames, .. } = &mut self.captured;

@@ -33,7 +33,13 @@ fn begin(world: &World) -> Arc<dyn Transaction> {
 fn capture(transaction: &dyn Transaction, changes: &Changes) -> Result<()> {
     changes.iter().try_for_each(|(table, bytes)| {
         let description = FeedDescription { hash: *table as u128, bytes: table.to_string().into() };
-        transaction.capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes })
+        transaction.capture(NewChange {
+            database: 5,
+            xid: 7,
+            descriptions: &[&description],
+            bytes,
+            message_bytes: 3 * bytes.len(),
+        })
     })
 }
 
@@ -63,6 +69,7 @@ fn read(feed: &dyn ChangeFeed, from: Lsn) -> Vec<(FeedCommit, Changes)> {
             let table = tables.entry(id).or_insert_with(|| cursor.description(id).unwrap());
             changes.push((std::str::from_utf8(table).unwrap().parse().unwrap(), change.bytes.to_vec()));
             assert_eq!(change.lsn, commit.start_lsn.advance(changes.len() as u64));
+            assert!(change.lsn.advance(3 * change.bytes.len() as u64) < commit.commit_lsn(), "{commit:?}");
         }
         assert_eq!((changes.len() as u64, cursor.position()), (commit.changes, commit.end_lsn()));
         commits.push((commit, changes));
@@ -139,7 +146,9 @@ fn a_commit_is_read_only_when_it_is_durable() {
     let (feed, start) = (feed(&world), world.compute.durable_lsn());
     let (mut cursor, mut wait) = (feed.read(start), feed.wait(start));
     world.log.hold(true);
-    let position = feed.append(5, b"message").unwrap();
+    let position = feed
+        .append(NewChange { database: 5, xid: 0, descriptions: &[], bytes: b"message", message_bytes: 30 })
+        .unwrap();
     assert_eq!((cursor.next_commit().unwrap(), cursor.position()), (None, start));
     assert!(wait.as_mut().now_or_never().is_none());
     world.log.hold(false);
@@ -217,7 +226,13 @@ fn a_transaction_has_bounded_changes() {
     let (transaction, bytes) = (begin(&world), Bytes::from(vec![0; MAX_DESCRIPTION_BYTES / 128]));
     for hash in 0..=128 {
         let description = FeedDescription { hash, bytes: bytes.clone() };
-        let outcome = transaction.capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes: &[] });
+        let outcome = transaction.capture(NewChange {
+            database: 5,
+            xid: 7,
+            descriptions: &[&description],
+            bytes: &[],
+            message_bytes: 0,
+        });
         assert_eq!(outcome.is_ok(), hash < 128);
     }
 }
@@ -244,7 +259,9 @@ fn stored_descriptions_count_as_retained() {
     for (size, stored) in [(10_000, 10_000), (10_000, 0), (600_000, 600_000), (600_000, 600_000)] {
         let (transaction, description) =
             (begin(&world), FeedDescription { hash: size as u128, bytes: vec![0_u8; size].into() });
-        transaction.capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes: b"x" }).unwrap();
+        transaction
+            .capture(NewChange { database: 5, xid: 7, descriptions: &[&description], bytes: b"x", message_bytes: 0 })
+            .unwrap();
         let end = finish(&world, &*transaction);
         assert!((stored..stored + 100).contains(&feed(&world).bytes_after(from).unwrap()), "{size}");
         from = end;

@@ -22,7 +22,13 @@ pub(super) struct Consumed {
 pub(super) fn capture(transaction: &dyn Transaction, list: u64, value: u64) -> Result<()> {
     let description = FeedDescription { hash: list.into(), bytes: list.to_le_bytes().to_vec().into() };
     let bytes = value.to_le_bytes().repeat(if value.is_multiple_of(32) { 600 } else { 1 });
-    transaction.capture(NewChange { database: 1, xid: 1, descriptions: &[&description], bytes: &bytes })
+    transaction.capture(NewChange {
+        database: 1,
+        xid: 1,
+        descriptions: &[&description],
+        bytes: &bytes,
+        message_bytes: bytes.len(),
+    })
 }
 
 fn open(node: &Node) -> Box<dyn FeedCursor> {
