@@ -27,4 +27,10 @@ pub const SERVER: &[Definition] = &[
     fact("superuser_reserved_connections", COUNT, "0", "Connection slots reserved for superusers."),
     fact("track_commit_timestamp", Kind::Bool, "off", "Commit timestamps of rows are not recorded."),
     fact("wal_level", Kind::Text, "logical", "Changes are captured as publications and slots need them."),
+    fact(
+        "wal_segment_size",
+        integer(1 << 20, 1 << 30, Unit::Bytes),
+        "16777216",
+        "The range of positions that replication clients keep in one file. The log has no such segments.",
+    ),
 ];

@@ -31,6 +31,7 @@ pub enum Kind {
 pub enum Unit {
     None,
     Milliseconds,
+    Bytes,
     Kilobytes,
     Megabytes,
     Seconds,
@@ -44,6 +45,7 @@ impl Unit {
         match self {
             Unit::None => None,
             Unit::Milliseconds => Some("ms"),
+            Unit::Bytes => Some("B"),
             Unit::Kilobytes => Some("kB"),
             Unit::Megabytes => Some("MB"),
             Unit::Seconds => Some("s"),

@@ -490,6 +490,7 @@ pub fn display(definition: &Definition, text: &str) -> String {
         Unit::None => return text.to_owned(),
         Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")],
         Unit::Seconds => &[(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")],
+        Unit::Bytes => &[(1024 * 1024 * 1024, "GB"), (1024 * 1024, "MB"), (1024, "kB"), (1, "B")],
         Unit::Megabytes => &[(1024 * 1024, "TB"), (1024, "GB"), (1, "MB")],
         Unit::Pages | Unit::Kilobytes => &[(1024 * 1024 * 1024, "TB"), (1024 * 1024, "GB"), (1024, "MB"), (1, "kB")],
     };

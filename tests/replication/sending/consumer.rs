@@ -95,10 +95,18 @@ impl Consumer {
     /// The next message of pgoutput that has this type, with its position.
     pub fn next_of(&mut self, kind: u8) -> (Lsn, Vec<u8>) {
         loop {
+            let (start, payload) = self.next_message();
+            if payload[0] == kind {
+                return (start, payload);
+            }
+        }
+    }
+
+    /// The next message of any plugin, with its position.
+    pub fn next_message(&mut self) -> (Lsn, Vec<u8>) {
+        loop {
             let (_, frame) = self.read();
-            if let SenderFrame::Data { start, payload, .. } = SenderFrame::decode(&frame).expect("a frame")
-                && payload[0] == kind
-            {
+            if let SenderFrame::Data { start, payload, .. } = SenderFrame::decode(&frame).expect("a frame") {
                 return (start, payload.to_vec());
             }
         }

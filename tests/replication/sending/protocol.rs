@@ -135,3 +135,43 @@ fn hostile_and_stalled_consumers_harm_only_themselves() {
     assert_eq!(run(address, "SELECT total_txns, total_bytes < 50e6 FROM pg_stat_replication_slots"), "0|t");
     assert_eq!(stream(address, "0").transaction().0.len(), 20_000);
 }
+
+#[test]
+fn a_position_plus_the_length_of_its_message_passes_no_unsent_commit() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let columns = "ADD a text, ADD b bytea, ADD c timestamptz[], ADD d jsonb, REPLICA IDENTITY FULL";
+    run(program.address, &format!("{SCHEMA} ALTER TABLE t {columns}"));
+    let transactions = [
+        "INSERT INTO t VALUES (1)",
+        "INSERT INTO t SELECT g, g / 7.0, repeat('x', 100) FROM generate_series(2, 21) g",
+        "UPDATE t SET b = repeat('x', 900)::bytea WHERE id = 1",
+        "UPDATE t SET c = array_fill(now(), '{50}') WHERE id = 2",
+        "UPDATE t SET d = (SELECT jsonb_object_agg(g, false) FROM generate_series(1, 99) g) WHERE id = 3",
+        "INSERT INTO t VALUES (0, 0, repeat('\"', 400000))",
+        "DELETE FROM t WHERE id = 0",
+        "SELECT pg_logical_emit_message(true, 'p', repeat('x', 999))",
+        "TRUNCATE t",
+    ];
+    for (plugin, options, commit) in [
+        ("pgoutput", "(proto_version '1', publication_names 'p', messages 'on')", "C"),
+        ("test_decoding", "", "COMMIT"),
+        ("wal2json", r#"("format-version" '2', "include-timestamp" 'on', "include-lsn" 'on')"#, r#"{"action":"C""#),
+    ] {
+        let mut consumer = Consumer::connect(program.address);
+        assert_eq!(consumer.query("SHOW wal_segment_size"), ["16MB"]);
+        consumer.query(&format!("CREATE_REPLICATION_SLOT {plugin} TEMPORARY LOGICAL {plugin}"));
+        run(program.address, &transactions.join(";"));
+        consumer.query(&format!("START_REPLICATION SLOT {plugin} LOGICAL 0/0 {options}"));
+        let mut confirmed = Lsn::ZERO;
+        for transaction in transactions {
+            let mut is_commit = false;
+            while !is_commit {
+                let (position, message) = consumer.next_message();
+                is_commit = message.starts_with(commit.as_bytes());
+                assert!(!is_commit || confirmed < position, "{plugin}: {confirmed} passes {position}: {transaction}");
+                confirmed = confirmed.max(position.advance(message.len() as u64));
+            }
+        }
+    }
+}

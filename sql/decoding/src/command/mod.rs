@@ -20,6 +20,8 @@ const MAX_COMMAND_BYTES: usize = 1 << 20;
 pub enum Command {
     /// IDENTIFY_SYSTEM
     IdentifySystem,
+    /// TIMELINE_HISTORY
+    TimelineHistory(u32),
     /// CREATE_REPLICATION_SLOT
     CreateSlot { name: String, plugin: OutputPlugin, is_temporary: bool, snapshot: SnapshotAction },
     /// DROP_REPLICATION_SLOT
@@ -48,8 +50,9 @@ impl Command {
             Some("create_replication_slot") => create_slot,
             Some("drop_replication_slot") => drop_slot,
             Some("start_replication") => start,
+            Some("timeline_history") => timeline_history,
             Some("alter_replication_slot") => return Err(SqlError::unsupported("ALTER_REPLICATION_SLOT")),
-            Some("base_backup" | "read_replication_slot" | "timeline_history") => return Err(physical()),
+            Some("base_backup" | "read_replication_slot") => return Err(physical()),
             _ => return Ok(None),
         };
         if text.len() > MAX_COMMAND_BYTES {
@@ -72,6 +75,12 @@ fn physical() -> SqlError {
 
 fn name(input: &mut Scanner<'_>) -> Result<String> {
     input.identifier().ok_or_else(syntax_error)
+}
+
+fn timeline_history(input: &mut Scanner<'_>) -> Result<Command> {
+    let digits = input.run(|character| character.is_ascii_digit());
+    let timeline = digits.and_then(|digits| digits.parse::<u32>().ok()).filter(|timeline| *timeline > 0);
+    timeline.map(Command::TimelineHistory).ok_or_else(syntax_error)
 }
 
 fn create_slot(input: &mut Scanner<'_>) -> Result<Command> {

@@ -57,6 +57,7 @@ impl Session {
         self.context.require_replication_role(self.context.login_role.oid, "use replication slots")?;
         Ok(Some(match command {
             Command::IdentifySystem => self.identify_system()?,
+            Command::TimelineHistory(timeline) => self.timeline_history(timeline)?,
             Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
                 let (point, exported) = self.create_slot_with(&name, plugin, is_temporary, snapshot)?;
                 let values = [
@@ -90,6 +91,18 @@ impl Session {
             ("dbname", Datum::text(&self.context.activity.database)),
         ];
         Ok(complete("IDENTIFY_SYSTEM", values))
+    }
+
+    /// The history that consumers ask for after a restore. It lists no earlier timeline, because no slot can read one.
+    fn timeline_history(&self, timeline: u32) -> Result<ReplicationReply> {
+        if !(2..=self.context.server.slots()?.config().timeline.number).contains(&timeline) {
+            return Err(SqlError::new(SqlState::UNDEFINED_FILE, format!("timeline {timeline} has no history")));
+        }
+        let values = [
+            ("filename", Datum::text(format!("{timeline:08X}.history"))),
+            ("content", Datum::text("# The changes of earlier timelines cannot be read.\n")),
+        ];
+        Ok(complete("TIMELINE_HISTORY", values))
     }
 
     /// Returns the consistent point, and the name of the snapshot if that is exported.
