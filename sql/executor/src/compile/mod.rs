@@ -123,6 +123,8 @@ struct Compiler {
     routine_calls: usize,
     /// Counts the vector scans compiled so far whose sort has not been.
     vector_scans: usize,
+    /// The offsets of the limits that are being compiled, by the identity of the sort below each.
+    sort_offsets: HashMap<usize, Expr>,
 }
 
 impl Compiler {
@@ -142,6 +144,7 @@ impl Compiler {
             side_effects: 0,
             routine_calls: 0,
             vector_scans: 0,
+            sort_offsets: HashMap::new(),
         }
     }
 
@@ -336,14 +339,14 @@ impl Compiler {
                 self.merge_join(*kind, left, right, left_keys, right_keys, filter.as_ref())?
             }
             plan::Node::Memoize { input, keys } => self.memoize(input, keys, false)?,
-            plan::Node::Sort { input, keys, limit } => Arc::new(self.sort(plan, input, keys, limit.as_ref())?),
+            plan::Node::Sort { input, keys, limit } => self.full_sort(plan, input, keys, limit.as_ref())?,
             plan::Node::IncrementalSort { input, keys, presorted, limit } => {
                 let sort = self.sort(plan, input, keys, limit.as_ref())?;
                 Arc::new(IncrementalSortCode { sort, presorted: *presorted })
             }
             plan::Node::Limit { input, limit, offset, ties } => Arc::new(LimitCode {
                 ties: if ties.is_empty() { None } else { Some(self.order(ties, input.columns.len())?) },
-                input: self.boxed(input)?,
+                input: self.input_of_limit(input, offset.as_ref())?,
                 limit: self.optional(limit.as_ref())?,
                 offset: self.optional(offset.as_ref())?,
             }),
@@ -453,6 +456,36 @@ impl Compiler {
                 Arc::new(self.vector_scan(table, index, search, output)?)
             }
             _ => return Err(SqlError::internal("not the scan of a table")),
+        })
+    }
+
+    /// Compiles the input of a limit, and tells a sort in it the offset.
+    fn input_of_limit(&mut self, input: &Plan, offset: Option<&Expr>) -> Result<Node> {
+        let mut below = input;
+        while let plan::Node::Project { input, .. } = &below.node {
+            below = input;
+        }
+        if let (plan::Node::Sort { limit: Some(_), .. }, Some(offset)) = (&below.node, offset) {
+            self.sort_offsets.insert(identity(below), offset.clone());
+        }
+        self.boxed(input)
+    }
+
+    /// Compiles a sort, which may be that of a page of a vector search.
+    #[inline(never)]
+    fn full_sort(
+        &mut self,
+        plan: &Plan,
+        input: &Plan,
+        keys: &[SortKey],
+        limit: Option<&Expr>,
+    ) -> Result<Arc<dyn Factory>> {
+        let (sort, is_pure) = self.pure(|inner| inner.sort(plan, input, keys, limit))?;
+        Ok(match self.sort_offsets.remove(&identity(plan)) {
+            Some(offset) if sort.shares_bound && is_pure => {
+                Arc::new(NearestPageCode { sort, offset: self.expr(&offset)? })
+            }
+            _ => Arc::new(sort),
         })
     }
 

@@ -17,7 +17,7 @@ use crate::spill::{RowSorter, SortedRows};
 use crate::{CompiledExpr, Context, Reservation};
 
 /// More rows than this are not kept in a heap, whatever the limit.
-const HEAP_ROWS: u64 = 100_000;
+pub(super) const HEAP_ROWS: u64 = 100_000;
 
 /// How rows compare: keys are columns of the row, or values appended to it.
 pub(crate) struct SortOrder {
@@ -195,6 +195,15 @@ impl SortCode {
         let limit = self.limit.as_ref().map(|limit| row_count(limit, cx, false)).transpose()?;
         Ok(limit.flatten().unwrap_or(u64::MAX))
     }
+
+    /// Sorts the rows of a running input. Those beyond `limit` may be left out.
+    pub(super) fn run(&self, input: &mut dyn Operator, limit: u64, cx: &Context) -> Result<SortedRows> {
+        let read = |row: &mut Row, last: Option<&Row>| self.order.read_up_to(&mut *input, row, last, cx);
+        match self.shares_bound {
+            true => sort_with_bound(&self.order, limit, read, cx),
+            false => sort_rows(&self.order, limit, read, cx),
+        }
+    }
 }
 
 struct Sort {
@@ -215,12 +224,7 @@ impl Operator for Sort {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         if self.sorted.is_none() {
             self.rows_left = self.code.wanted_rows(cx)?;
-            let order = &self.code.order;
-            let read = |row: &mut Row, last: Option<&Row>| order.read_up_to(&mut *self.input, row, last, cx);
-            self.sorted = Some(match self.code.shares_bound {
-                true => sort_with_bound(order, self.rows_left, read, cx)?,
-                false => sort_rows(order, self.rows_left, read, cx)?,
-            });
+            self.sorted = Some(self.code.run(&mut *self.input, self.rows_left, cx)?);
         }
         cx.poll()?;
         let more = self.rows_left > 0 && self.sorted.as_mut().expect("sorted above").next(out)?;

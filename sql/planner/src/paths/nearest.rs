@@ -16,7 +16,7 @@ use alluvium_types::DataType;
 
 use super::Demand;
 use super::cost::{self, Estimate};
-use super::path::{Path, cheapest};
+use super::path::{Path, PathRef, cheapest};
 use crate::Planner;
 use crate::logical::rel::Rel;
 use crate::plan::{JoinKind, SetOperation};
@@ -44,6 +44,27 @@ impl Planner<'_> {
         let estimate = Estimate::new(rows, startup, startup + rows * cost::OPERATOR);
         // To the user this is an index that gives the order, whatever `enable_sort` says.
         Ok(Some(Path { estimate, penalty: input.penalty, ..sorted }))
+    }
+
+    /// The path that the input of a limit would have without its offset of `skipped` rows, if that path is a vector search.
+    ///
+    /// Another plan may find other rows. So a later page keeps the plan of the first, even where reading the table would cost less.
+    pub(super) fn first_page_search<'r>(
+        &mut self,
+        input: &'r Rel,
+        demand: &Demand<'_>,
+        skipped: f64,
+    ) -> Result<Option<PathRef<'r>>> {
+        let mut below = input;
+        while let Rel::Map { input, .. } = below {
+            below = input;
+        }
+        let Rel::Sort { input: sorted, .. } = below else { return Ok(None) };
+        if skipped < 1.0 || demand.top.is_none() || !self.reaches_vector_index(sorted)? {
+            return Ok(None);
+        }
+        let path = self.cheapest_path(input, &Demand { limit: demand.limit.map(|rows| rows - skipped), ..*demand })?;
+        Ok(path.has_vector_scan.then_some(path))
     }
 
     /// Runs `plan` in the mode of this module, or outside it.

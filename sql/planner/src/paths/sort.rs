@@ -104,7 +104,12 @@ impl Planner<'_> {
         // The parent's order must not influence which rows an unsorted LIMIT takes.
         let order = if is_sorted(input) { demand.order } else { &[] };
         let needed = fetched.or(demand.limit.map(|limit| limit + skipped));
-        let inputs = self.paths(input, &Demand { columns: &columns, order, limit: needed, top: top.as_ref() })?;
+        let wanted = Demand { columns: &columns, order, limit: needed, top: top.as_ref() };
+        if let Some(search) = self.first_page_search(input, &wanted, skipped)? {
+            let step = Step::Limit { input: search.clone(), share: 1.0, limit, offset, ties };
+            return Ok(vec![Rc::new(Path::over(&search, step, search.estimate))]);
+        }
+        let inputs = self.paths(input, &wanted)?;
         let limited = inputs.iter().map(|input| {
             let all = input.estimate;
             let rows = (all.rows * all.share(fetched) - skipped).max(all.rows.min(1.0));

@@ -247,3 +247,49 @@ fn the_examples_of_the_manual_run() {
     assert_eq!(answers[1], "1|0.0328\n3|0.0323\n2|0.0161\nSELECT 3");
     assert!(answers[2].starts_with("3|1\n3|1\n") && answers[2].contains("Vector Scan"), "{}", answers[2]);
 }
+
+#[test]
+fn pages_neither_repeat_nor_skip_a_row() {
+    let mut bed = Bed::new(0);
+    // Searches of a few cells miss rows that lie in no clusters.
+    let elements = "select sin(i::float8 * i * d + d * d) from generate_series(1, 8) d";
+    bed.run(&format!("insert into t select i, 0, 0, array({elements})::vector from generate_series(1, 2000) i"));
+    bed.run("create index on t using hnsw (v vector_l2_ops); analyze; set hnsw.ef_search = 1");
+    let mut page = |of: u32, limit: usize, offset: usize| {
+        let order = format!("order by v <-> (select v + '[1,0,1,0,1,0,1,0]' from t where id = {of})");
+        let offset = if offset > 0 { format!("offset {offset}") } else { String::new() };
+        bed.rows(&format!("select id from t {order} limit {limit} {offset}"))
+    };
+    let mut shifted = 0;
+    for (of, size, pages) in (1..30).map(|of| (of, 2, 6)).chain([(30, 300, 8)]) {
+        let mut rows: Vec<String> = (0..pages).flat_map(|number| page(of, size, number * size)).collect();
+        shifted += usize::from(rows[..size] != page(of, size * pages, 0)[..size]);
+        assert_eq!(rows.len(), (size * pages).min(2000));
+        rows.sort_unstable();
+        assert!(rows.is_sorted_by(|a, b| a < b), "{of}: {rows:?}");
+    }
+    assert!(shifted > 0, "no first page has missed a row");
+}
+
+#[test]
+fn a_threshold_on_a_score_bounds_the_search() {
+    let mut bed = indexed(1000);
+    bed.run("set enable_seqscan = off");
+    for (condition, radius) in [
+        ("1 - @ > -4", Some(5.0)),
+        ("-4 <= 1 - @", Some(5.0)),
+        ("-@ > -5::float4", Some(5.0)),
+        ("@ * -1 > -5", Some(5.0)),
+        ("(1 - @ / 2) * 4 + 1 > -5", Some(5.0)),
+        ("1 - @ < -4", None),
+        ("@ * 0 > -1", None),
+        ("1 / @ < 5", None),
+        ("n - @ > 4", None),
+    ] {
+        let query = format!("select id from t where {condition} order by @, id limit 10");
+        let plan = bed.search(&query.replace('@', &format!("(v <-> {NEAR})")));
+        let shown = plan.lines().find_map(|line| line.trim().strip_prefix("Radius: "));
+        let found = shown.map(|text| text.trim_matches(|c: char| !c.is_ascii_digit()).parse::<f64>().unwrap());
+        assert_eq!(found, radius, "{condition}\n{plan}");
+    }
+}

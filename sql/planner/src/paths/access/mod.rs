@@ -16,6 +16,7 @@ mod create;
 mod indexes;
 mod matcher;
 mod order;
+mod radius;
 mod ranges;
 mod row_searches;
 mod vector;

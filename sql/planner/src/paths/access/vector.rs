@@ -4,6 +4,7 @@ use alluvium_types::DataType;
 
 use super::indexes::IndexInfo;
 use super::matcher::{Matcher, Operand};
+use super::radius::implied_radius;
 use super::ranges::RangeSearch;
 use super::row_searches::KeySet;
 use super::{AccessPath, Method, Request};
@@ -72,6 +73,7 @@ impl Planner<'_> {
         };
         let end = request.matcher.end(Operand::of(distance), false).and_then(|mut end| end.values.pop());
         let radius = end.filter(|radius| radius.data_type().same_type(DataType::FLOAT8));
+        let radius = radius.or_else(|| implied_radius(request.matcher, distance, &self.context.eval));
         let search = VectorSearch { ordering, prefix: prefix.range, radius, keys: keys.map(|set| set.search.clone()) };
         let method = Method::Vector { index: index.index.clone()?, search: Box::new(search) };
         let path = request.path(method, startup, startup + fetched * row);
