@@ -75,12 +75,9 @@ pub fn shape(text: &str) -> Option<Shape> {
 /// Whether each of the statement's `parameters`, or of as many literals, is a mere value: compared with a column in a
 /// conjunct of WHERE, assigned to a column, or a LIMIT.
 pub fn takes_values(statement: &Dml, parameters: usize) -> bool {
-    let mut has_parameters = HasParameters(false);
-    if statement.walk(&mut has_parameters).is_err() {
-        return false;
-    }
+    let Ok(has_parameters) = has_parameters(statement) else { return false };
     // Beside parameters, a literal is one that was not taken out, and must not make up for a parameter in another place.
-    let is_value: IsValue = match has_parameters.0 {
+    let is_value: IsValue = match has_parameters {
         true => |expr| matches!(expr.kind, ExprKind::Parameter(_)),
         false => |expr| matches!(expr.as_literal(), Some(Literal::Integer(_) | Literal::String(_))),
     };
@@ -110,6 +107,13 @@ pub fn takes_values(statement: &Dml, parameters: usize) -> bool {
 
 /// Whether an expression is a parameter, or a literal that would become one.
 type IsValue = fn(&Expr) -> bool;
+
+/// Whether a tree contains a parameter such as `$1`.
+pub fn has_parameters(tree: &dyn Walk) -> Result<bool> {
+    let mut found = HasParameters(false);
+    tree.walk(&mut found)?;
+    Ok(found.0)
+}
 
 struct HasParameters(bool);
 

@@ -8,7 +8,7 @@ pub(crate) mod temporary;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_planner::binder::Variables;
+use alluvium_planner::binder::{VariableValues, Variables};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::{ExplainFormat, ExplainOptions};
 use alluvium_settings::{Definition, Scope, assignment};
@@ -151,7 +151,12 @@ impl Session {
                     self.set_transaction_modes(TransactionModes { read_only: Some(false), ..Default::default() })?;
                 }
                 let runner = self.runner()?;
-                let execute = || runner.run_command(parsed).map_err(|error| in_source(error, &parsed.source));
+                let source = &parsed.source;
+                let names = Variables::of_arguments("", &vec![None; types.len()]);
+                let values = VariableValues { variables: &names, types, values: parameters, source };
+                let values = (!types.is_empty()).then_some(values);
+                let execute =
+                    || runner.execute_ddl(statement, source, values).map_err(|error| in_source(error, &parsed.source));
                 done(&runner.with_subscription_steps(statement, is_in_block, execute)?)
             }
             Statement::Call(_) | Statement::Do(_) | Statement::Execute(_) => {

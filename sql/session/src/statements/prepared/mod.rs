@@ -16,7 +16,7 @@ use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::{PlannedStatement, StatementKind};
 use alluvium_storage::TreeId;
-use alluvium_syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
+use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, RowSource, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
@@ -197,17 +197,31 @@ pub struct Described {
     pub columns: Option<Arc<[OutputColumn]>>,
 }
 
-/// The statement inside of a DECLARE CURSOR or EXPLAIN, whose parameters are the statement's. An UPDATE or DELETE WHERE CURRENT
-/// OF has those of the same without WHERE.
-pub(crate) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
-    let dml = match &parsed.ast {
-        Statement::Explain(explain) => plannable(&explain.statement)?.clone(),
-        Statement::Declare(declare) => Dml::Query(declare.query.clone()),
-        Statement::Call(call) => alluvium_planner::binder::procedure_query(call),
-        Statement::Dml(dml) if current_of(dml).is_some() => with_filter(dml, None),
-        _ => return None,
-    };
-    Some(parsed.part(dml))
+/// The query or data change inside a utility statement, whose parameters are the statement's. An UPDATE or DELETE WHERE CURRENT OF
+/// has those of the same without WHERE.
+fn inner_query(statement: &Statement) -> Result<Option<Dml>> {
+    Ok(match statement {
+        Statement::Explain(explain) => match &explain.statement {
+            inner @ Statement::Dml(_) => plannable(inner).cloned(),
+            inner => inner_query(inner)?,
+        },
+        Statement::Declare(declare) => Some(Dml::Query(declare.query.clone())),
+        Statement::Call(call) => Some(alluvium_planner::binder::procedure_query(call)),
+        Statement::Dml(dml) if current_of(dml).is_some() => Some(with_filter(dml, None)),
+        // Without parameters, the query is planned only when the statement runs.
+        Statement::Ddl(ddl)
+            if let Ddl::CreateTableAs(create) = &**ddl
+                && let RowSource::Query(query) = &create.source
+                && alluvium_syntax::has_parameters(query)? =>
+        {
+            if create.materialized {
+                let message = "materialized views may not be defined using bound parameters";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            Some(Dml::Query(query.clone()))
+        }
+        _ => None,
+    })
 }
 
 /// The query or data change of a statement that has a plan. All others are utility statements.
@@ -403,9 +417,9 @@ impl Session {
             return self.runner()?.prepare(parsed, &hints);
         }
         let mut columns = self.utility_columns(&parsed)?;
-        let parameters = match inner_query(&parsed) {
+        let parameters = match inner_query(&parsed.ast)? {
             Some(inner) => {
-                let plan = self.runner()?.make_plan(&inner, &hints)?;
+                let plan = self.runner()?.make_plan(&parsed.part(inner), &hints)?;
                 // WHERE CURRENT OF.
                 if matches!(parsed.ast, Statement::Dml(_)) {
                     columns = plan.columns();
