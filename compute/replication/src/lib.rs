@@ -9,12 +9,14 @@
 //! - The source is never told more than the stored, durable origin (`compute/replication/src/stream.rs`).
 //! - Every connection checks the source's system identifier, and every stream that the slot has not passed the origin. PostgreSQL
 //!   would begin at the later of the two without an error (`compute/replication/src/source/slot.rs`).
-//! - The slot exists before any table is copied. Each table is read at the snapshot of a temporary slot, whose position commits with
-//!   its rows. No change is applied while a table has yet to be copied.
+//! - The slot exists before any table is copied. The tables of one attempt are read at one snapshot, whose position commits with
+//!   the rows of each. No change is applied while a table has yet to be copied.
+//! - The source gets status updates however long a change takes to apply (`compute/replication/src/heartbeat.rs`).
 //! - A worker keeps no state that matters: after any error it begins again from the stored progress.
 //! - No error and no log line contains the connection string.
 
 pub mod client;
+mod heartbeat;
 mod launcher;
 mod source;
 mod stream;

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_decoding::protocol::{Message, ReceiverFrame, SenderFrame, StatusUpdate};
-use alluvium_session::{Applier, Server};
+use alluvium_decoding::protocol::{Message, SenderFrame};
+use alluvium_session::Applier;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::subscription_status::SubscriptionError;
 
-use crate::client::Client;
+use crate::client::copy_data;
+use crate::heartbeat::Heartbeat;
 use crate::now;
 
 /// A local transaction takes no further source transaction after this time, this many bytes, or this long a gap in the stream.
@@ -21,7 +22,7 @@ const GROUP_GAP: Duration = Duration::from_millis(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two commits that only advance the origin. Without them, idle tables would make the source keep all its log.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
-/// The longest time between two status updates.
+/// The time between two looks at whether the source is silent. Each sends a status update.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of these intervals without a byte from the source after which the connection is given up.
 const MAX_SILENT_INTERVALS: u32 = 30;
@@ -59,9 +60,8 @@ impl Silence {
 
 /// See the module.
 pub(crate) struct Stream<'a> {
-    client: Client,
+    heartbeat: Heartbeat,
     applier: &'a mut Applier,
-    server: &'a Server,
     /// Source transactions up to this commit are not grouped.
     singly_through: Lsn,
     group: Option<Group>,
@@ -71,15 +71,16 @@ pub(crate) struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    pub fn new(client: Client, applier: &'a mut Applier, server: &'a Server, singly_through: Lsn) -> Self {
+    pub fn new(heartbeat: Heartbeat, applier: &'a mut Applier, singly_through: Lsn) -> Self {
         let silence = Silence::default();
-        Self { client, applier, server, singly_through, group: None, silence, committed_at: now(), reported_at: now() }
+        Self { heartbeat, applier, singly_through, group: None, silence, committed_at: now(), reported_at: now() }
     }
 
     /// Runs until an error or an interrupt.
     pub fn run(mut self, interrupt: &Interrupt) -> Result<Infallible, SubscriptionError> {
         loop {
-            let frame = self.client.poll_stream(if self.group.is_some() { GROUP_GAP } else { POLL_INTERVAL })?;
+            let frame =
+                self.heartbeat.client().poll_stream(if self.group.is_some() { GROUP_GAP } else { POLL_INTERVAL })?;
             match frame.as_deref().map(SenderFrame::decode).transpose()? {
                 Some(SenderFrame::Data { time_us, payload, .. }) => self.apply(payload, time_us, interrupt)?,
                 Some(SenderFrame::Keepalive { end, time_us, reply_requested }) => {
@@ -95,7 +96,7 @@ impl<'a> Stream<'a> {
                 self.between_transactions(frame.is_none())?;
             }
             if now() - self.reported_at >= STATUS_INTERVAL {
-                let is_silent = self.silence.observe(self.client.received_bytes())?;
+                let is_silent = self.silence.observe(self.heartbeat.client().received_bytes())?;
                 self.report(is_silent)?;
             }
         }
@@ -112,7 +113,8 @@ impl<'a> Stream<'a> {
             self.group.get_or_insert_with(|| Group { begun: now(), bytes: 0 });
         }
         if let Some(wanted) = self.applier.changes_to_read_ahead(&message) {
-            let later = self.client.peek_stream()?.filter_map(|frame| match SenderFrame::decode(frame) {
+            let arrived = self.heartbeat.client().peek_stream()?;
+            let later = copy_data(&arrived).filter_map(|frame| match SenderFrame::decode(frame) {
                 Ok(SenderFrame::Data { payload, .. }) => Some(payload),
                 _ => None,
             });
@@ -163,10 +165,7 @@ impl<'a> Stream<'a> {
     }
 
     fn send_status(&mut self, reply_requested: bool) -> Result<()> {
-        let (durable, time_us, mut frame) = (self.applier.durable_lsn(), (self.server.clock)(), Vec::<u8>::new());
-        let status = StatusUpdate { written: durable, flushed: durable, applied: durable, time_us, reply_requested };
-        ReceiverFrame::Status(status).encode(&mut frame);
-        self.client.write_copy(&frame)
+        self.heartbeat.report(self.applier.durable_lsn(), reply_requested)
     }
 }
 

@@ -15,6 +15,8 @@ use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
 use crate::Source;
+use crate::heartbeat::Heartbeat;
+use crate::source::Snapshot;
 use crate::stream::Stream;
 
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -35,6 +37,8 @@ struct Retry {
     pause: Duration,
     /// Source transactions up to this commit get a local transaction each, so that an error is that of exactly one.
     singly_through: Lsn,
+    /// The origin at the last transient error that has rolled back source transactions.
+    interrupted_at: Option<Lsn>,
 }
 
 impl Retry {
@@ -116,9 +120,11 @@ impl Worker {
             }
             return Ok(());
         }
+        let timeout = source.sender_timeout()?;
         let client = source.start_stream(slot, origin)?;
+        let heartbeat = Heartbeat::start(client, self.server.clone(), origin.lsn, timeout)?;
         let mut applier = Applier::new(session)?;
-        let Err(mut error) = Stream::new(client, &mut applier, &self.server, retry.singly_through).run(interrupt);
+        let Err(mut error) = Stream::new(heartbeat, &mut applier, retry.singly_through).run(interrupt);
         if applier.durable_lsn() > origin.lsn {
             retry.pause = Duration::ZERO;
         }
@@ -129,6 +135,15 @@ impl Worker {
             retry.singly_through = applier.newest_commit().unwrap_or_default();
             return Ok(());
         }
+        // An error that seems transient may end every attempt. With a position, it is counted and shown until it has been passed.
+        if error.is_transient()
+            && let Some(commit) = applier.newest_commit()
+            && retry.interrupted_at.replace(applier.durable_lsn()) == Some(applier.durable_lsn())
+        {
+            let detail = error.error.fields().detail.as_ref().map(|detail| format!("{detail}\n")).unwrap_or_default();
+            error.error = error.error.with_detail(format!("{detail}The transaction has been interrupted repeatedly."));
+            error.lsn = Some(commit);
+        }
         Err(error)
     }
 
@@ -137,16 +152,28 @@ impl Worker {
         let jobs = tables.len().min(self.subscription.copy_jobs.into());
         let queue = Mutex::new(tables.into_iter());
         let next = || queue.lock().next();
+        let shared = Mutex::new(None::<Snapshot>);
+        // The other jobs wait for the mutex while the first one takes the snapshot.
+        let begin = |source: &mut Source| -> Result<Option<Lsn>> {
+            let mut shared = shared.lock();
+            match &*shared {
+                Some(snapshot) if source.import_snapshot(snapshot)? => Ok(Some(snapshot.lsn)),
+                _ if queue.lock().as_slice().is_empty() => Ok(None),
+                // Each table stores the position of its snapshot, so a second snapshot is correct too.
+                _ => Ok(Some(shared.insert(source.export_snapshot()?).lsn)),
+            }
+        };
         let job = || {
             self.in_session(Task::Copy, |mut session, interrupt| {
                 let mut source = Source::connect(&self.subscription, interrupt)?;
                 source.check_system(origin)?;
+                let Some(snapshot) = begin(&mut source)? else { return Ok(()) };
                 while let Some(table) = next() {
                     let failed = |error: SqlError| SubscriptionError {
                         table: Some(table.1.to_string()),
                         ..SubscriptionError::from(error)
                     };
-                    source.copy_table(&table, &mut session).map_err(failed)?;
+                    source.copy_table(&table, snapshot, &mut session).map_err(failed)?;
                 }
                 Ok(())
             })

@@ -48,6 +48,13 @@ impl Address {
         Self::parse(&format!("{} {route}", self.with("application_name", "").for_libpq()))
     }
 
+    /// The address for a subscription of PostgreSQL. Its worker sends no status while it runs a statement, so a timeout would end
+    /// every attempt at a long one. TCP's keepalives detect a subscriber that has vanished.
+    pub(crate) fn without_sender_timeout(&self) -> Self {
+        const SETTINGS: &str = "-c wal_sender_timeout=0 -c tcp_keepalives_idle=30 -c tcp_keepalives_interval=5";
+        self.with("options", format!("{SETTINGS} {}", self.get("options").unwrap_or_default()).trim_end())
+    }
+
     /// The text for libpq, including the password.
     pub(crate) fn for_libpq(&self) -> String {
         self.0.reveal()

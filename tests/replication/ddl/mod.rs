@@ -214,3 +214,30 @@ fn only_statements_about_permanent_objects_of_the_database_are_published() {
         assert!(error_of(address, script).contains(code), "{script}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_are_made_from_queries_with_bound_parameters() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let source = start_peer();
+    let target = Program::start(directory.path());
+    run(source.address, &format!("{CAPTURE}\nCREATE PUBLICATION p FOR ALL TABLES"));
+    subscribe(source.address, target.address, "WITH (ddl_role = postgres)");
+    for (address, schema) in [(source.address, "replicated"), (target.address, "own")] {
+        let client = crate::harness::connect(&crate::harness::config(address)).await;
+        client.batch_execute(&format!("CREATE SCHEMA {schema}; SET search_path = {schema}")).await.unwrap();
+        for statement in [
+            "CREATE TABLE a AS SELECT n, $1::int AS bound FROM generate_series(1, 9) n WHERE n < $1",
+            "SELECT a.* INTO b FROM a JOIN a other ON a.n + other.n = $1",
+            "EXPLAIN CREATE TABLE c AS SELECT $1 + 1",
+            "EXPLAIN DECLARE c CURSOR FOR SELECT $1 + 1",
+        ] {
+            client.execute(statement, &[&3_i32]).await.expect(statement);
+        }
+        wait_for_rows(target.address, &format!("TABLE {schema}.b ORDER BY n"), "1|3\n2|3");
+        let refusal = client.execute("CREATE MATERIALIZED VIEW m AS SELECT $1 + 1", &[&3_i32]).await.unwrap_err();
+        assert_eq!(refusal.code().unwrap().code(), "0A000");
+        // The subscriber cannot know the type of this column.
+        client.execute("CREATE TABLE untyped AS SELECT $1 AS x", &[&"x"]).await.unwrap();
+    }
+    wait_for_rows(target.address, "SELECT error_code FROM alluvium_subscriptions", "0A000");
+}

@@ -130,3 +130,26 @@ fn a_malformed_stream_is_an_error_of_its_subscription_only() {
     run(pair.source, "INSERT INTO t VALUES (1)");
     wait_until_equal(pair.source, pair.target, &["t"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_applier_keeps_reporting_and_a_repeated_transaction_shows_its_error() {
+    let pair = Pair::start("CREATE TABLE t (id int)");
+    run(pair.source, "ALTER DATABASE postgres SET wal_sender_timeout = '2s'");
+    pair.subscribe();
+    let holder = crate::harness::connect(&crate::harness::config(pair.target)).await;
+    holder.batch_execute("BEGIN; LOCK t").await.unwrap();
+    run(pair.source, "INSERT INTO t VALUES (1)");
+    let waiting = "FROM pg_locks WHERE NOT granted";
+    wait_for_rows(pair.target, &format!("SELECT count(*) {waiting}"), "1");
+    let since = run(pair.source, "SELECT now()");
+    wait_for_rows(pair.source, &format!("SELECT reply_time > '{since}' FROM pg_stat_replication"), "t");
+
+    for expected in ["0|f", "1|t"] {
+        let process = run(pair.target, &format!("SELECT pid {waiting}"));
+        run(pair.target, &format!("SELECT pg_cancel_backend({process})"));
+        wait_for_rows(pair.target, &format!("SELECT pid <> {process} {waiting}"), "t");
+        pair.wait_for("errors, error_lsn IS NOT NULL", expected);
+    }
+    holder.batch_execute("COMMIT").await.unwrap();
+    pair.wait_for("state, transactions", "streaming|1");
+}

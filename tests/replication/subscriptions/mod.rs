@@ -2,6 +2,7 @@
 
 mod connections;
 mod control;
+mod copies;
 mod faults;
 mod rows;
 

@@ -44,7 +44,7 @@ pub(super) fn split_frame(input: &mut BytesMut, max_bytes: usize) -> Result<Opti
 }
 
 /// The bodies of the complete CopyData messages with which a buffer begins.
-pub(super) fn copy_data(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn copy_data(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (&[tag, a, b, c, d], rest) = input.split_first_chunk::<HEADER_BYTES>()?;
         let (body, rest) = rest.split_at_checked((u32::from_be_bytes([a, b, c, d]) as usize).checked_sub(4)?)?;

@@ -23,8 +23,8 @@ use bytes::{Bytes, BytesMut};
 use postgres_protocol::message::frontend;
 
 pub use self::backend::Row;
-pub(crate) use self::backend::violation;
 use self::backend::{Frame, too_large, unexpected};
+pub(crate) use self::backend::{copy_data, violation};
 pub use self::connection_string::ConnectionString;
 use self::transport::{POLL_INTERVAL, Transport, WaitLimit, failure};
 
@@ -148,12 +148,13 @@ impl Client {
         }
     }
 
-    /// The frames that [`Client::poll_stream`] will return next, as far as they have arrived.
-    pub(crate) fn peek_stream(&mut self) -> Result<impl Iterator<Item = &[u8]>> {
+    /// A copy of the input that [`Client::poll_stream`] will return next, as far as it has arrived. [`copy_data`] finds its frames.
+    pub(crate) fn peek_stream(&mut self) -> Result<Vec<u8>> {
+        self.limit.deadline = None;
         let deadline = crate::now() + PEEK_TIME;
         // The end of the connection is reported after the frames before it.
         while self.input.len() < PEEK_BYTES && matches!(self.read(PEEK_TIME)?, Some(1..)) && crate::now() < deadline {}
-        Ok(backend::copy_data(&self.input))
+        Ok(self.input[..self.input.len().min(PEEK_BYTES)].to_vec())
     }
 
     fn begin_call(&mut self) {

@@ -110,8 +110,8 @@ fn messages_results_and_notices_are_bounded() {
 fn a_look_ahead_is_bounded_and_consumes_nothing() {
     let frame = format!("d{}", "x".repeat(super::PEEK_BYTES / 3));
     let mut client = connected(&["da", &frame, &frame, &frame, &frame]);
-    assert_eq!((0..20).map(|_| client.peek_stream().unwrap().skip(4).count()).max(), Some(0));
-    assert!(client.peek_stream().unwrap().count() >= 3);
+    assert_eq!((0..20).map(|_| super::copy_data(&client.peek_stream().unwrap()).skip(4).count()).max(), Some(0));
+    assert!(super::copy_data(&client.peek_stream().unwrap()).count() >= 3);
     assert_eq!(client.poll_stream(super::PEEK_TIME).unwrap().unwrap(), "a");
 }
 

@@ -9,20 +9,30 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::{Source, qualified};
 
 impl Source {
-    /// Copies a table at the snapshot of a temporary slot, which tells exactly which commits the copy holds.
-    pub(crate) fn copy_table(&mut self, table: &(Oid, RelationName), session: &mut WorkerSession) -> Result<()> {
-        let process: u32 = self.client.query_one("SELECT pg_backend_pid()")?.parse(0)?;
-        let slot = format!("copy_{}_{process}_{}", table.0, self.log_end.0);
-        self.client.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
-        let create = format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT");
-        let snapshot: Lsn = self.without_timeout(|client| client.query_one(&create))?.parse(1)?;
+    /// Copies a table in the open transaction, whose snapshot has the position `snapshot`.
+    pub(crate) fn copy_table(
+        &mut self,
+        table: &(Oid, RelationName),
+        snapshot: Lsn,
+        session: &mut WorkerSession,
+    ) -> Result<()> {
+        self.client.query("SAVEPOINT unlocked")?;
+        self.lock_unchanged(&table.1)?;
         let (columns, copy) = self.copy_statement(&table.1)?;
         self.without_timeout(|client| {
             client.begin_copy_out(&copy)?;
             session.copy_table(table, &columns, snapshot, &mut || client.read_copy())
         })?;
-        self.client.query("COMMIT")?;
-        self.client.query(&format!("DROP_REPLICATION_SLOT {slot}")).map(drop)
+        // The table's lock would otherwise hold up DDL at the source until all tables have been copied.
+        self.client.query("ROLLBACK TO unlocked; RELEASE unlocked").map(drop)
+    }
+
+    /// A table as an entry of FROM, with its partitions and without other children.
+    pub(super) fn own_rows(&mut self, name: &RelationName) -> Result<String> {
+        let relation = qualified(name);
+        let query =
+            format!("SELECT 1 FROM pg_class WHERE oid = {}::regclass AND relkind = 'p'", escape_literal(&relation));
+        Ok(if self.client.query(&query)?.is_empty() { format!("ONLY {relation}") } else { relation })
     }
 
     /// The published columns of a table, and the COPY that reads its published rows.
@@ -40,10 +50,9 @@ impl Source {
             query += " AND attgenerated = ''";
         }
         let columns = self.texts(&(query + " ORDER BY attnum"))?;
-        let kind = self.client.query_one(&format!("SELECT relkind FROM pg_class WHERE oid = {oid}"))?;
-        let only = if kind.text(0)? == "p" { "" } else { "ONLY " };
+        let rows = self.own_rows(name)?;
         let list = columns.iter().map(|column| escape_identifier(column)).collect::<Vec<_>>().join(", ");
-        Ok((columns, format!("COPY (SELECT {list} FROM {only}{relation}{filter}) TO STDOUT")))
+        Ok((columns, format!("COPY (SELECT {list} FROM {rows}{filter}) TO STDOUT")))
     }
 
     /// The WHERE clause for the rows that any of a table's publications has; empty if one of them has all.

@@ -2,6 +2,7 @@
 
 mod copy;
 mod slot;
+mod snapshot;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::SequencePosition;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+pub(crate) use self::snapshot::Snapshot;
 use crate::client::{Client, ConnectionString, Row, violation};
 
 /// The time for a command, other than the creation of a slot and COPY.

@@ -62,6 +62,13 @@ impl Source {
         Ok(origin)
     }
 
+    /// The `wal_sender_timeout` of the connection, unless it is disabled.
+    pub(crate) fn sender_timeout(&mut self) -> Result<Option<Duration>> {
+        let query = "SELECT (extract(epoch FROM current_setting('wal_sender_timeout')::interval) * 1000)::int8";
+        let timeout_ms: u64 = self.client.query_one(query)?.parse(0)?;
+        Ok((timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)))
+    }
+
     /// Starts the stream at the origin.
     pub(crate) fn start_stream(mut self, slot: &str, origin: OriginProgress) -> Result<Client> {
         let names: Vec<String> = self.publications.iter().map(|name| escape_identifier(name)).collect();

@@ -251,7 +251,7 @@ impl Import<'_> {
         }
         let address =
             context.target.with("user", &role).with("password", &password).with("sslcert", "").with("sslkey", "");
-        stream.subscribe(&address.routed(route)?.for_libpq(), &options)
+        stream.subscribe(&address.routed(route)?.without_sender_timeout().for_libpq(), &options)
     }
 
     /// Stops the writes of the old side, and gives the new one all that it lacks.

@@ -8,10 +8,11 @@ use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{Catalog, Oid, Subscription, Table};
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
-use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, QualifiedName, Statement, Truncate};
+use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, QualifiedName, RowSource, Statement, Truncate};
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Row;
 
+use super::parameters::remove_parameters;
 use super::{Applier, violation};
 use crate::replication::subscriptions::progress::Copied;
 use crate::runner::Runner;
@@ -40,6 +41,7 @@ impl Applier {
             error.with_detail(format!("{detail}The replicated statement was: {shown}"))
         })?;
         let after = runner.context.catalog()?;
+        self.relations.routing().check_ddl(&before, &after)?;
         for old in self.relations.copied_after(commit).filter_map(|oid| before.table(oid)) {
             if after.table(old.oid).is_none_or(|new| !has_same_rows(old, new)) {
                 let message = format!("table \"{}\" was altered at the publisher before its initial copy", old.name);
@@ -130,8 +132,13 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
     };
     statement.remove_concurrently();
     // The rows of a table follow in the stream.
-    if let Ddl::CreateTableAs(create) = &mut statement {
-        create.with_data &= create.materialized;
+    if let Ddl::CreateTableAs(create) = &mut statement
+        && !create.materialized
+    {
+        create.with_data = false;
+        if let RowSource::Query(query) = &mut create.source {
+            remove_parameters(query)?;
+        }
     }
     as_at_source(runner, role, row, || runner.execute_ddl(&statement, text, None).map(drop))
 }

@@ -12,6 +12,7 @@
 
 mod bulk;
 mod ddl;
+mod parameters;
 mod read_ahead;
 mod relations;
 mod session;
@@ -70,7 +71,8 @@ impl Applier {
             // The error of a transaction stays until that transaction has been applied.
             statistics.last_error.take_if(|(last, _)| last.lsn.is_none());
         }
-        let relations = Relations::new(std::mem::take(&mut worker.progress.tables));
+        let relations =
+            Relations::new(std::mem::take(&mut worker.progress.tables), std::mem::take(&mut worker.routing));
         Ok(Self {
             worker,
             relations,
@@ -219,6 +221,8 @@ impl Applier {
         }
         let (table, key) = self.relations.place_of(relation, change);
         if let Err(error) = written {
+            let root = self.relations.routing_needed_after(&error, relation);
+            let error = root.map_or(error, |root| self.worker.begin_routing(root));
             return Err(SubscriptionError { error, table, key, lsn: Some(commit) });
         }
         self.missing_rows += 1;

@@ -16,6 +16,7 @@ use super::violation;
 use super::writer::{RowChange, TableWriter};
 use crate::replication::subscriptions::RelationName;
 use crate::replication::subscriptions::progress::Copied;
+use crate::replication::subscriptions::routing::{Routing, refusal};
 use crate::runner::Runner;
 use crate::security::frames::FrameKind;
 
@@ -31,6 +32,8 @@ struct SourceTable {
     columns: Vec<String>,
     /// The fields of the replica identity.
     identity: Vec<usize>,
+    /// The local table of that name in the epoch of the writer, which may write to a routed table above it.
+    local: Oid,
     writer: Option<TableWriter>,
 }
 
@@ -41,13 +44,24 @@ impl SourceTable {
     }
 
     /// The writer of the local table, which is locked.
-    fn open(&mut self, runner: &Runner, oid: Oid, epoch: u64) -> Result<&mut TableWriter> {
+    fn open(
+        &mut self,
+        runner: &Runner,
+        oid: Oid,
+        epoch: u64,
+        subscribed: &Subscribed,
+        routing: &Routing,
+    ) -> Result<&mut TableWriter> {
         if self.writer.as_ref().is_none_or(|writer| writer.epoch != epoch) {
-            let table = lock_table(runner, oid, &self.name)?;
+            let is_subscribed = |table| subscribed.0.contains_key(&table);
+            let (destination, name) =
+                routing.destination(&*runner.context.catalog()?, (oid, &self.name), is_subscribed)?;
+            let table = lock_table(runner, destination, &name)?;
+            self.local = oid;
             match &mut self.writer {
                 Some(writer) if Arc::ptr_eq(&writer.target.table, &table) => writer.epoch = epoch,
                 stale => {
-                    let target = Target::new(table, &self.name, &self.columns, &self.identity)?;
+                    let target = Target::new(table, &name, &self.columns, &self.identity)?;
                     *stale = Some(TableWriter::new(target, epoch));
                 }
             }
@@ -85,6 +99,7 @@ impl Subscribed {
 #[derive(Default)]
 pub(super) struct Relations {
     subscribed: Subscribed,
+    routing: Routing,
     /// By the source's OID.
     described: HashMap<u32, SourceTable>,
     described_bytes: usize,
@@ -97,8 +112,18 @@ pub(super) struct Relations {
 }
 
 impl Relations {
-    pub fn new(tables: BTreeMap<Oid, Option<Copied>>) -> Self {
-        Self { subscribed: Subscribed(tables), ..Self::default() }
+    pub fn new(tables: BTreeMap<Oid, Option<Copied>>, routing: Routing) -> Self {
+        Self { subscribed: Subscribed(tables), routing, ..Self::default() }
+    }
+
+    pub fn routing(&self) -> &Routing {
+        &self.routing
+    }
+
+    /// The table that should become routed after [`Relations::write`] has failed with this error.
+    pub fn routing_needed_after(&self, error: &SqlError, relation: u32) -> Option<Oid> {
+        let table = self.described.get(&relation)?.local;
+        self.routing.needed_after(error, self.catalog.as_ref()?, table, |oid| self.subscribed.0.contains_key(&oid))
     }
 
     pub fn describe(&mut self, relation: &Relation<'_>) -> Result<()> {
@@ -107,6 +132,7 @@ impl Relations {
             name: RelationName { schema: schema.to_owned(), name: relation.name.to_owned() },
             columns: relation.columns.iter().map(|column| column.name.to_owned()).collect(),
             identity: (0..relation.columns.len()).filter(|field| relation.columns[*field].is_key).collect(),
+            local: 0,
             writer: None,
         };
         self.described_bytes += table.bytes();
@@ -170,7 +196,7 @@ impl Relations {
             return Err(violation("a row has the wrong number of columns"));
         }
         let oid = match &table.writer {
-            Some(writer) if writer.epoch == self.epoch => writer.target.table.oid,
+            Some(writer) if writer.epoch == self.epoch => table.local,
             // The source may delete its record of statements.
             _ if table.name.is_ddl() => return Ok(true),
             _ => local_table(&catalog, &table.name)?.oid,
@@ -178,7 +204,13 @@ impl Relations {
         if !self.subscribed.applies(oid, commit) {
             return Ok(true);
         }
-        let writer = table.open(runner, oid, self.epoch)?;
+        let writer = table.open(runner, oid, self.epoch, &self.subscribed, &self.routing)?;
+        let target = &writer.target;
+        // A key that is unique only in each partition could find the row of another partition.
+        let is_ambiguous = target.table.oid != oid && !target.is_unique && target.key.len() < target.positions.len();
+        if is_ambiguous && !matches!(change, RowChange::Insert { .. }) {
+            return Err(refusal("a replica identity that is not unique", &target.table));
+        }
         let _owner = runner.context.enter(writer.target.owner_frame(&catalog));
         let _apply = runner.context.enter(FrameKind::Apply);
         let prepared = writer.statement_count();
@@ -216,6 +248,8 @@ impl Relations {
         if names.is_empty() {
             return Ok(());
         }
+        self.routing
+            .wholly_affected("truncating", &*runner.context.catalog()?, |table| names.contains_key(&table.oid))?;
         let identity = if restart_identity { "RESTART" } else { "CONTINUE" };
         let text = format!("TRUNCATE {} {identity} IDENTITY", Vec::from_iter(names.into_values()).join(", "));
         let _apply = runner.context.enter(FrameKind::Apply);

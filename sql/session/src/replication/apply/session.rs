@@ -20,6 +20,7 @@ use super::bulk::{lock_out_readers, renew_trees_if_empty};
 use super::target::{Target, concurrent_rename, lock_table};
 use crate::replication::subscriptions::RelationName;
 use crate::replication::subscriptions::progress::{Copied, OriginProgress, Progress, ProgressRows};
+use crate::replication::subscriptions::routing::Routing;
 use crate::replication::subscriptions::status::Monitor;
 use crate::runner::Runner;
 use crate::{Server, Session};
@@ -44,6 +45,8 @@ pub struct WorkerSession {
     pub(super) monitor: Arc<Mutex<Monitor>>,
     /// The progress when the session began.
     pub(super) progress: Progress,
+    /// The routed tables at that time.
+    pub(super) routing: Routing,
 }
 
 impl WorkerSession {
@@ -63,7 +66,16 @@ impl WorkerSession {
         session.context.settings_changed();
         server.activity.enter(session.context.activity.clone(), owner, database)?;
         let monitor = server.subscription_monitors.of(subscription.oid);
-        let mut worker = Self { session, subscription: subscription.clone(), monitor, progress: Progress::default() };
+        let mut worker = Self {
+            session,
+            subscription: subscription.clone(),
+            monitor,
+            progress: Progress::default(),
+            routing: Routing::default(),
+        };
+        let to_route = std::mem::take(&mut worker.monitor.lock().tables_to_route);
+        worker.with_progress(|rows| to_route.into_iter().try_for_each(|root| rows.put_routed(root)))?;
+        worker.routing = worker.with_progress(|rows| rows.read_routing())?;
         worker.progress = worker.with_progress(|rows| rows.read())?;
         worker.commit()?;
         Ok(worker)
@@ -98,6 +110,26 @@ impl WorkerSession {
     /// text format with these columns, and `None` at the end.
     pub fn copy_table(
         &mut self,
+        table: &(Oid, RelationName),
+        columns: &[String],
+        snapshot: Lsn,
+        read: &mut dyn FnMut() -> Result<Option<Bytes>>,
+    ) -> Result<()> {
+        let Err(error) = self.load_table(table, columns, snapshot, read) else { return Ok(()) };
+        let catalog = self.session.context.catalog()?;
+        let root = self.routing.needed_after(&error, &catalog, table.0, |oid| self.progress.tables.contains_key(&oid));
+        Err(root.map_or(error, |root| self.begin_routing(root)))
+    }
+
+    /// Makes a table routed from the next attempt on, and returns the transient error that ends this one.
+    pub(super) fn begin_routing(&self, root: Oid) -> SqlError {
+        self.monitor.lock().tables_to_route.insert(root);
+        SqlError::new(SqlState::SERIALIZATION_FAILURE, "a row belongs to another partition than at the publisher")
+            .with_detail("The next attempt writes the rows of the table through its root.")
+    }
+
+    fn load_table(
+        &mut self,
         (oid, name): &(Oid, RelationName),
         columns: &[String],
         snapshot: Lsn,
@@ -105,14 +137,17 @@ impl WorkerSession {
     ) -> Result<()> {
         self.limit_copy_memory()?;
         let runner = self.runner()?;
-        let has_new_trees = renew_trees_if_empty(&runner, *oid)?;
-        let target = Target::new(lock_table(&runner, *oid, name)?, name, columns, &[])?;
+        let is_subscribed = |oid| self.progress.tables.contains_key(&oid);
+        let (destination, name) =
+            &self.routing.destination(&*runner.context.catalog()?, (*oid, name), is_subscribed)?;
+        let has_new_trees = renew_trees_if_empty(&runner, *destination)?;
+        let target = Target::new(lock_table(&runner, *destination, name)?, name, columns, &[])?;
         let progress = {
             let _frame = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
             let prepared = runner.prepare_private(&target.insert_text(), &[])?;
             let plan = runner.locked_plan(&prepared, &[])?;
             let into = match &plan.planned.plan.node {
-                Node::Insert(insert) if insert.target.table.oid == *oid => {
+                Node::Insert(insert) if insert.target.table.oid == *destination => {
                     CopyTarget::of_insert(insert, target.positions)
                 }
                 _ => return Err(concurrent_rename(name)),
@@ -130,7 +165,7 @@ impl WorkerSession {
             progress
         };
         if has_new_trees {
-            lock_out_readers(&runner, *oid)?;
+            lock_out_readers(&runner, *destination)?;
         }
         let copied = Copied { snapshot, rows: progress.rows_processed.get(), bytes: progress.bytes_processed.get() };
         self.with_progress(|rows| rows.put_table(*oid, Some(copied)))?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
-use alluvium_catalog::{Oid, Relation, Subscription};
+use alluvium_catalog::{Oid, Relation, Subscription, Table};
 use alluvium_ddl::{SubscriptionSteps, update_subscription};
 use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{Ddl, ObjectAddress, ObjectKind, SubscriptionAction};
@@ -137,6 +137,10 @@ impl Runner {
         let wanted = wanted.collect::<Result<BTreeSet<Oid>>>()?;
         self.with_progress(subscription.oid, |rows| {
             let known: BTreeSet<Oid> = rows.read()?.tables.into_keys().collect();
+            let is_removed = |table: &Table| known.contains(&table.oid) && !wanted.contains(&table.oid);
+            for root in rows.read_routing()?.wholly_affected("unsubscribing from", &catalog, is_removed)? {
+                rows.delete_routed(root)?;
+            }
             known.difference(&wanted).try_for_each(|table| rows.delete_table(*table))?;
             wanted.difference(&known).try_for_each(|table| rows.put_table(*table, (!copy_data).then(Copied::default)))
         })

@@ -5,6 +5,7 @@
 mod commands;
 mod hold;
 pub(crate) mod progress;
+pub(crate) mod routing;
 pub(crate) mod status;
 
 use std::sync::Arc;

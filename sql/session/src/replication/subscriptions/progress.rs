@@ -4,6 +4,7 @@
 //! ```text
 //! "progress" subscription:u32 0:u32       system identifier, origin, last commit
 //! "progress" subscription:u32 table:u32   empty until the table is copied; then snapshot, rows, bytes
+//! "routed" subscription:u32 table:u32     empty
 //! ```
 //!
 //! Each value is a `u64`, and all numbers are big-endian.
@@ -17,6 +18,7 @@ use alluvium_catalog::{Oid, POSTGRES_DATABASE_OID};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
+use super::routing::Routing;
 use crate::Server;
 use crate::runner::Runner;
 
@@ -59,12 +61,15 @@ pub(crate) struct ProgressRows<'a> {
     subscription: Oid,
 }
 
+fn damaged() -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, "the progress of a subscription is damaged")
+}
+
 impl ProgressRows<'_> {
     pub fn read(&self) -> Result<Progress> {
         let (prefix, mut progress) = (self.key(&[]), Progress::default());
         let mut cursor = self.statement.scan(self.tree, KeyRange::prefix(prefix.clone()), Direction::Forward)?;
         while cursor.advance()? {
-            let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "the progress of a subscription is damaged");
             let table = Oid::from_be_bytes(cursor.key()[prefix.len()..].try_into().map_err(|_| damaged())?);
             let numbers = match cursor.value().as_chunks::<8>() {
                 ([], []) if table != ORIGIN => None,
@@ -83,6 +88,25 @@ impl ProgressRows<'_> {
         Ok(progress)
     }
 
+    /// The tables that are written through their root.
+    pub fn read_routing(&self) -> Result<Routing> {
+        let prefix = self.routed_key(&[]);
+        let mut routing = Routing::default();
+        let mut cursor = self.statement.scan(self.tree, KeyRange::prefix(prefix.clone()), Direction::Forward)?;
+        while cursor.advance()? {
+            routing.0.insert(Oid::from_be_bytes(cursor.key()[prefix.len()..].try_into().map_err(|_| damaged())?));
+        }
+        Ok(routing)
+    }
+
+    pub fn put_routed(&self, root: Oid) -> Result<()> {
+        self.statement.put(self.tree, &self.routed_key(&root.to_be_bytes()), Bytes::new())
+    }
+
+    pub fn delete_routed(&self, root: Oid) -> Result<()> {
+        self.statement.delete(self.tree, &self.routed_key(&root.to_be_bytes()))
+    }
+
     pub fn put_origin(&self, origin: OriginProgress) -> Result<()> {
         self.put(ORIGIN, &[origin.system, origin.lsn.0, origin.last_commit.0])
     }
@@ -99,12 +123,17 @@ impl ProgressRows<'_> {
     }
 
     pub fn delete_all(&self) -> Result<()> {
+        self.read_routing()?.0.into_iter().try_for_each(|root| self.delete_routed(root))?;
         self.read()?.tables.into_keys().chain([ORIGIN]).try_for_each(|table| self.delete_table(table))
     }
 
     fn put(&self, table: Oid, numbers: &[u64]) -> Result<()> {
         let value = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
         self.statement.put(self.tree, &self.key(&table.to_be_bytes()), value)
+    }
+
+    fn routed_key(&self, suffix: &[u8]) -> Bytes {
+        [&b"routed"[..], &self.subscription.to_be_bytes()[..], suffix].concat().into()
     }
 
     fn key(&self, suffix: &[u8]) -> Bytes {
@@ -128,7 +157,7 @@ impl Runner {
 
 impl Server {
     /// The committed progress of a subscription, at a snapshot of its own.
-    pub(super) fn progress_of(&self, subscription: Oid, mode: StatementMode) -> Result<Progress> {
+    pub(crate) fn progress_of(&self, subscription: Oid, mode: StatementMode) -> Result<Progress> {
         let tree = self.catalogs.committed(POSTGRES_DATABASE_OID)?.counters();
         let transaction = self.store.begin(TransactionOptions::default(), Arc::default())?;
         let statement = transaction.begin(mode)?;

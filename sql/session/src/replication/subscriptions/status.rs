@@ -1,6 +1,6 @@
 //! The state that the workers of a subscription share with sessions, and the status that is computed from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
@@ -26,6 +26,8 @@ pub(crate) struct Monitor {
     pub pending_since_us: Option<i64>,
     /// The running copies by table, with their sessions.
     pub copies: BTreeMap<Oid, (u32, Weak<CopyProgress>)>,
+    /// The tables that the next session of a worker must store as [routed](super::routing).
+    pub tables_to_route: BTreeSet<Oid>,
     pub(super) hold: Option<Hold>,
 }
 
@@ -93,7 +95,8 @@ impl Server {
         let monitor = self.subscription_monitors.of(subscription);
         let statistics = &mut monitor.lock().statistics;
         let count = if is_of_copy { &mut statistics.copy_errors } else { &mut statistics.apply_errors };
-        *count += u64::from(!error.is_transient());
+        // A transient error has a position only if it has ended the same transaction before.
+        *count += u64::from(!error.is_transient() || error.lsn.is_some());
         statistics.last_error = Some((error, (self.clock)()));
     }
 

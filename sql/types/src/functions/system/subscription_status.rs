@@ -66,7 +66,7 @@ pub struct WorkerStatistics {
     pub transactions: u64,
     /// Updates and deletions that found no row.
     pub missing_rows: u64,
-    /// Errors outside the initial copy, without transient ones.
+    /// Errors outside the initial copy. A transient one counts only if it has ended the same transaction before.
     pub apply_errors: u64,
     /// Errors of the initial copy, without transient ones.
     pub copy_errors: u64,
