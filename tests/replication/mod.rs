@@ -7,6 +7,7 @@ mod ddl;
 mod import;
 mod ingest;
 mod monitoring;
+mod origins;
 mod regions;
 mod sending;
 mod standby;

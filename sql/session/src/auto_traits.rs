@@ -44,6 +44,7 @@ const _: fn(&Server) = check_fields!(
     jobs,
     subscription_host,
     subscription_monitors,
+    active_origins,
     channels,
     engine,
     history,

@@ -85,6 +85,8 @@ pub struct SessionContext {
     /// Whether the running transaction has exported a snapshot.
     pub(super) has_exported: AtomicBool,
     pub(super) slots: Mutex<super::replication::send::SessionSlots>,
+    /// The replication origin that the session has set up.
+    pub(super) origin: Mutex<Option<super::replication::origins::SessionOrigin>>,
     /// Whether `alluvium.as_of` has ever had a value.
     pub(super) uses_past: AtomicBool,
     pub(super) past: Mutex<super::transactions::history::PastState>,
@@ -172,6 +174,7 @@ impl SessionContext {
             call_stack: Default::default(),
             has_exported: AtomicBool::new(false),
             slots: Mutex::default(),
+            origin: Mutex::default(),
             uses_past: AtomicBool::new(settings.typed().as_of.is_some()),
             past: Mutex::default(),
             own,

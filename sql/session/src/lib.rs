@@ -138,6 +138,7 @@ pub struct Server {
     copies: copy::progress::RunningCopies,
     subscription_host: Option<Arc<dyn SubscriptionHost>>,
     subscription_monitors: replication::subscriptions::status::Monitors,
+    active_origins: Arc<replication::origins::ActiveOrigins>,
     /// The jobs of `pg_cron`, as the scheduler has last read them.
     jobs: parking_lot::Mutex<Arc<Vec<JobStatus>>>,
     /// LISTEN and NOTIFY.
@@ -179,6 +180,7 @@ impl Server {
             copies: Default::default(),
             subscription_host: None,
             subscription_monitors: Default::default(),
+            active_origins: Default::default(),
             jobs: Default::default(),
             engine: None,
             history: None,
@@ -305,6 +307,7 @@ impl Session {
         self.abort_transaction();
         self.drop_temporary_objects();
         self.context.close_slots();
+        *self.context.origin.lock() = None;
         self.context.instances.clear();
         self.context.server.subscription_monitors.end_holds(self.context.activity.process);
         self.context.unlock_all();

@@ -23,7 +23,7 @@ use alluvium_types::functions::system::information::{
     SystemInformation, TableAnalyses,
 };
 use alluvium_types::functions::system::large_object::is_large_object_function;
-use alluvium_types::functions::system::replication::{ReplicationFunction, SlotEntry};
+use alluvium_types::functions::system::replication::{OriginEntry, ReplicationFunction, SlotEntry};
 use alluvium_types::functions::system::subscription_status::SubscriptionStatus;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, TypeLookup};
@@ -175,6 +175,20 @@ impl SessionFunctions for SessionContext {
             }
             (F::AlluviumRelease, [Datum::Text(name)]) => self.release_subscription(name),
             (F::PgDropReplicationSlot, [name]) => self.drop_replication_slot(string(name)?),
+            (
+                F::PgReplicationOriginAdvance
+                | F::PgReplicationOriginCreate
+                | F::PgReplicationOriginDrop
+                | F::PgReplicationOriginOid
+                | F::PgReplicationOriginProgress
+                | F::PgReplicationOriginSessionIsSetup
+                | F::PgReplicationOriginSessionProgress
+                | F::PgReplicationOriginSessionReset
+                | F::PgReplicationOriginSessionSetup
+                | F::PgReplicationOriginXactReset
+                | F::PgReplicationOriginXactSetup,
+                _,
+            ) => self.call_origin_function(function, args),
             (F::PgEventTriggerTableRewriteOid, []) => {
                 Ok(Datum::Oid(self.rewrite_of_event("pg_event_trigger_table_rewrite_oid")?.0))
             }
@@ -514,6 +528,10 @@ impl SystemInformation for SessionContext {
 
     fn is_applying_change(&self) -> bool {
         self.frames.is_apply()
+    }
+
+    fn replication_origins(&self) -> Result<Vec<OriginEntry>> {
+        self.stored_origins()?.list()
     }
 
     fn subscriptions(&self) -> Result<Vec<SubscriptionStatus>> {

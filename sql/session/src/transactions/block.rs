@@ -332,6 +332,7 @@ impl Session {
             written.inspect_err(|_| self.abort_transaction())?;
         }
         self.finish_deferred_work().inspect_err(|_| self.abort_transaction())?;
+        self.context.record_origin().inspect_err(|_| self.abort_transaction())?;
         if !self.has_temporary_objects() {
             return Ok(());
         }

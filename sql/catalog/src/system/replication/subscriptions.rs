@@ -1,4 +1,4 @@
-//! The progress of subscriptions. Each has one replication origin, whose number is the subscription's OID.
+//! Replication origins, and the progress of subscriptions. Each subscription has one origin, whose number is the subscription's OID.
 
 use alluvium_base::error::Result;
 use alluvium_storage::Lsn;
@@ -50,6 +50,9 @@ fn of_database(context: &SystemContext<'_>) -> Result<Vec<SubscriptionStatus>> {
 }
 
 fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for origin in context.information().replication_origins()? {
+        row!(rows, roident: origin.id, roname: origin.name);
+    }
     for subscription in context.catalog.subscriptions() {
         row!(rows, roident: subscription.oid, roname: Subscription::origin_name(subscription.oid));
     }
@@ -57,6 +60,10 @@ fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result
 }
 
 fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for origin in context.information().replication_origins()?.into_iter().filter(|origin| origin.remote_lsn > 0) {
+        row!(rows, local_id: origin.id, external_id: origin.name, remote_lsn: Datum::PgLsn(origin.remote_lsn),
+            local_lsn: Datum::PgLsn(origin.local_lsn));
+    }
     for status in context.information().subscriptions()? {
         let Some(applied) = status.applied_lsn else { continue };
         row!(rows, local_id: status.oid, external_id: Subscription::origin_name(status.oid), remote_lsn: lsn(applied),

@@ -102,6 +102,10 @@ pub trait SystemInformation: Send + Sync {
     fn is_applying_change(&self) -> bool {
         false
     }
+    /// The replication origins, other than those of subscriptions.
+    fn replication_origins(&self) -> Result<Vec<super::replication::OriginEntry>> {
+        Ok(Vec::new())
+    }
     /// The committed subscriptions of all databases.
     fn subscriptions(&self) -> Result<Vec<super::subscription_status::SubscriptionStatus>> {
         Ok(Vec::new())

@@ -137,6 +137,19 @@ pub struct SlotEntry {
     pub total_bytes: u64,
 }
 
+/// A replication origin that `pg_replication_origin_create` has made. A position of 0 is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OriginEntry {
+    /// `roident`
+    pub id: u32,
+    /// `roname`
+    pub name: String,
+    /// The position in the log of the other server up to which changes have been applied.
+    pub remote_lsn: u64,
+    /// The end of the local log just before the commit that has stored that position.
+    pub local_lsn: u64,
+}
+
 /// A replication connection, as `pg_stat_replication` shows it. A position of 0 is unknown.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SenderProgress {
