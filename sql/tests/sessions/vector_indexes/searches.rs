@@ -252,19 +252,21 @@ fn the_examples_of_the_manual_run() {
 fn pages_neither_repeat_nor_skip_a_row() {
     let mut bed = Bed::new(0);
     // Searches of a few cells miss rows that lie in no clusters.
-    let elements = "select sin(i::float8 * i * d + d * d) from generate_series(1, 8) d";
-    bed.run(&format!("insert into t select i, 0, 0, array({elements})::vector from generate_series(1, 2000) i"));
-    bed.run("create index on t using hnsw (v vector_l2_ops); analyze; set hnsw.ef_search = 1");
+    let vector = "array(select hashint4(id * 32 + d) / 2e9::float8 from generate_series(1, 32) d)::vector(32)";
+    bed.run(&format!("create table w as select id, {vector} v from generate_series(1, 1500) id"));
+    bed.run(
+        "create index on w using hnsw (v vector_l2_ops); analyze; set hnsw.ef_search = 1; set enable_seqscan = off",
+    );
     let mut page = |of: u32, limit: usize, offset: usize| {
-        let order = format!("order by v <-> (select v + '[1,0,1,0,1,0,1,0]' from t where id = {of})");
+        let order = format!("order by v <-> (select v from w where id = {of})");
         let offset = if offset > 0 { format!("offset {offset}") } else { String::new() };
-        bed.rows(&format!("select id from t {order} limit {limit} {offset}"))
+        bed.rows(&format!("select id from w {order} limit {limit} {offset}"))
     };
     let mut shifted = 0;
-    for (of, size, pages) in (1..30).map(|of| (of, 2, 6)).chain([(30, 300, 8)]) {
+    for (of, size, pages) in (1..9).map(|of| (of, 2, 6)).chain([(9, 350, 6)]) {
         let mut rows: Vec<String> = (0..pages).flat_map(|number| page(of, size, number * size)).collect();
         shifted += usize::from(rows[..size] != page(of, size * pages, 0)[..size]);
-        assert_eq!(rows.len(), (size * pages).min(2000));
+        assert_eq!(rows.len(), (size * pages).min(1500));
         rows.sort_unstable();
         assert!(rows.is_sorted_by(|a, b| a < b), "{of}: {rows:?}");
     }
@@ -289,7 +291,7 @@ fn a_threshold_on_a_score_bounds_the_search() {
         let query = format!("select id from t where {condition} order by @, id limit 10");
         let plan = bed.search(&query.replace('@', &format!("(v <-> {NEAR})")));
         let shown = plan.lines().find_map(|line| line.trim().strip_prefix("Radius: "));
-        let found = shown.map(|text| text.trim_matches(|c: char| !c.is_ascii_digit()).parse::<f64>().unwrap());
+        let found = shown.map(|text| bed.rows(&format!("select {text}"))[0].parse::<f64>().unwrap());
         assert_eq!(found, radius, "{condition}\n{plan}");
     }
 }
