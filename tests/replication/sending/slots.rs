@@ -202,6 +202,9 @@ fn a_branch_has_no_slot_and_a_restore_loses_all() {
         "lost|t",
     );
     assert!(error_of(address, PEEK).contains("the database was restored"));
+    let mut consumer = Consumer::connect(address);
+    assert_eq!(consumer.query("TIMELINE_HISTORY 2")[0], "00000002.history");
+    assert_eq!(consumer.refusal("TIMELINE_HISTORY 1000000"), "58P01");
 }
 
 #[test]
