@@ -93,7 +93,7 @@ impl Import<'_> {
             parameters += ", run_as_owner = true";
         }
         stream.to.stop_logging()?;
-        stream.subscribe(&address.for_libpq(), &parameters)
+        stream.subscribe(&address.without_sender_timeout().for_libpq(), &parameters)
     }
 
     /// Waits until PostgreSQL has copied all tables. Fails at a new error, or if no table is worked on for [`PATIENCE`].
