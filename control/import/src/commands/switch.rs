@@ -247,7 +247,12 @@ impl Import<'_> {
         if stream.to.version >= 16 && runs_as_owner {
             options += ", run_as_owner = true";
         }
-        super::way_back::create(&mut stream, tables, &address.routed(route)?.without_sender_timeout().for_libpq(), &options)
+        super::way_back::create(
+            &mut stream,
+            tables,
+            &address.routed(route)?.without_sender_timeout().for_libpq(),
+            &options,
+        )
     }
 
     /// Stops the writes of the old side, and gives the new one all that it lacks.
