@@ -102,6 +102,14 @@ impl Findings {
         self.state.lock().lasting.keys().filter(|key| !key.is_empty()).cloned().collect()
     }
 
+    /// Whether no damage is known, suspected or being inspected, and no repair remains to be reported.
+    pub fn is_clear(&self) -> bool {
+        // A round of repairs has taken its suspects out of the state.
+        let Ok(_no_round) = self.repairing.try_lock() else { return false };
+        let state = self.state.lock();
+        state.suspects.is_empty() && state.lasting.is_empty() && state.repaired.is_empty()
+    }
+
     /// All lasting damage.
     pub fn lasting(&self) -> Vec<Damage> {
         self.state.lock().lasting.values().flatten().cloned().collect()

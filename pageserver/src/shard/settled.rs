@@ -29,6 +29,10 @@ impl Shard {
         if is_failing || is_rewriting || is_scrubbing || !self.horizon_told() {
             return None;
         }
+        // A check that has just ended may have found damage which the directory does not show yet.
+        if !self.findings.is_clear() {
+            return None;
+        }
         let manifest = self.manifest().await;
         let is_expiring = self.cutoff() > self.expired_until() && has_expired_history(&manifest, self.cutoff());
         if manifest.durable_lsn < self.ingested() || is_expiring || self.has_garbage_to_delete(&manifest) {

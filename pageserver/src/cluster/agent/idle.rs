@@ -46,6 +46,11 @@ pub(super) fn dormant_of_active(snapshot: &Snapshot) -> BTreeSet<ShardKey> {
     recorded.filter(|key| snapshot.dormancy(*key).is_some()).collect()
 }
 
+/// Whether a shard has published damage. That is repaired and reported only while the shard is attached.
+fn is_damaged(snapshot: &Snapshot, key: ShardKey) -> bool {
+    snapshot.damage.get(&key).is_some_and(|text| !ShardCheck::decode(text).damage.is_empty())
+}
+
 impl Agent {
     fn owns(&self, snapshot: &Snapshot, (branch, shard): ShardKey) -> bool {
         let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
@@ -126,9 +131,7 @@ impl Agent {
     async fn make_dormant(&self, snapshot: &Snapshot, key: ShardKey, shard: &Shard) {
         // The flush lets a later attempt succeed.
         shard.freeze();
-        // Damage is repaired and reported only while its shard is attached.
-        let is_damaged = snapshot.damage.get(&key).is_some_and(|text| !ShardCheck::decode(text).damage.is_empty());
-        let Some(kept) = kept_in(snapshot, key.0).filter(|_| !is_damaged) else { return };
+        let Some(kept) = kept_in(snapshot, key.0).filter(|_| !is_damaged(snapshot, key)) else { return };
         let log = self.host.log_of(&shard.config.branch_history);
         let Some(settled) = shard.settled(&*log, &kept).await else { return };
         let record = DormantShard { basis: snapshot.basis_of(key, &settled.usage), ..settled };
@@ -156,6 +159,7 @@ impl Agent {
             if lengths.get(&key.0).copied().unwrap_or(0) != record.stream_bytes {
                 with_log.push(*key);
             } else if snapshot.dormancy(*key).is_none()
+                || is_damaged(snapshot, *key)
                 || !waiting.contains(&record.due.trusting_clocks())
                 || record.basis != snapshot.basis_of(*key, &record.usage)
             {

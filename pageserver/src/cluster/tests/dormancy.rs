@@ -12,6 +12,7 @@ use crate::cluster::agent::idle::SHARDS_AT_ONCE;
 use crate::cluster::branches::BranchPoint;
 use crate::cluster::dormancy::DormantShard;
 use crate::compaction::Retention;
+use crate::damage::{Damage, ShardCheck};
 use crate::tests::check_pages;
 use crate::tests::workload::{BRANCH, Workload};
 
@@ -108,4 +109,14 @@ async fn more_shards_than_one_review_wakes_have_their_turns() {
     dormant(&cluster, workload.branch).await;
     let after = cluster.directory.load().await.expect("readable").dormant;
     assert!(after.values().all(|record| !wrong.contains(&record.due)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_that_is_published_as_a_shard_becomes_dormant_wakes_it() {
+    let (cluster, workload) = with_dormant_child(524, &["a"]).await;
+    let damage = Damage { fault: "a record does not fit its page".to_owned(), ..Damage::default() };
+    let check = ShardCheck { scrub: None, damage: vec![damage] };
+    cluster.directory.set_damage(workload.branch, ShardId(0), Some(check.encode())).await.expect("written");
+    sleep(SETTLES_WITHIN).await;
+    assert!(cluster.host("a").attached().contains_key(&(workload.branch, ShardId(0))));
 }
