@@ -98,12 +98,14 @@ impl<'a> Election<'a> {
         let poll = async {
             loop {
                 let mut pause = POLL_INTERVAL;
+                let asked = Instant::now();
                 if let Ok(status) = log.status(self.branch).await
                     && let Some(silence) = status.writer_silence
                 {
                     let sighting = ended.borrow_and_update().clone();
                     if matches!(sighting, Sighting::Connected) && silence < CALM_POLL_INTERVAL.min(takeover_after) {
-                        pause = CALM_POLL_INTERVAL;
+                        // A slow answer counts as part of the pause. Otherwise the log could forget the silence each time.
+                        pause = CALM_POLL_INTERVAL.saturating_sub(asked.elapsed()).max(POLL_INTERVAL);
                     }
                     let (cause, limit) = match &sighting {
                         _ if silence >= HAS_LEFT => (Cause::Shutdown, Duration::ZERO),
