@@ -19,6 +19,8 @@ async fn a_position_commits_with_its_changes_and_belongs_to_one_session() {
         ("@session_setup('tool'); @xact_setup('0/10', now())", ""),
         ("INSERT INTO t VALUES (1)", "0/10"),
         ("BEGIN; @xact_setup('0/20', now()); INSERT INTO t VALUES (2); ROLLBACK", "0/10"),
+        ("@xact_setup('0/24', now()); SELECT lo_create(5)", "0/24"),
+        ("@xact_setup('0/28', now()); SELECT lo_put(5, 0, 'a')", "0/28"),
         ("@xact_setup('0/30', now()); DELETE FROM t; SET TRANSACTION READ ONLY", "0/30"),
         ("SELECT pg_create_logical_replication_slot('s', 'test_decoding')", "0/30"),
         ("BEGIN ISOLATION LEVEL SERIALIZABLE; TRUNCATE t; @xact_setup('0/40', now()); COMMIT", "0/40"),

@@ -125,7 +125,8 @@ impl Call<'_> {
     fn require_writable(&self) -> Result<()> {
         self.runner.context.require_writable(&format!("{}()", self.function))?;
         self.runner.context.note_work(true, true);
-        Ok(())
+        // A replication origin stores its position only with a transaction that has a number.
+        self.runner.context.assign_transaction_number().map(drop)
     }
 
     /// Whether `lo_compat_privileges` is on.
