@@ -152,15 +152,15 @@ impl Worker {
         let jobs = tables.len().min(self.subscription.copy_jobs.into());
         let queue = Mutex::new(tables.into_iter());
         let next = || queue.lock().next();
-        let shared = Mutex::new(None::<Snapshot>);
+        let shared = Mutex::new(None::<Arc<Snapshot>>);
         // The other jobs wait for the mutex while the first one takes the snapshot.
-        let begin = |source: &mut Source| -> Result<Option<Lsn>> {
+        let begin = |source: &mut Source| -> Result<Option<Arc<Snapshot>>> {
             let mut shared = shared.lock();
             match &*shared {
-                Some(snapshot) if source.import_snapshot(snapshot)? => Ok(Some(snapshot.lsn)),
+                Some(snapshot) if source.import_snapshot(snapshot)? => Ok(Some(Arc::clone(snapshot))),
                 _ if queue.lock().as_slice().is_empty() => Ok(None),
                 // Each table stores the position of its snapshot, so a second snapshot is correct too.
-                _ => Ok(Some(shared.insert(source.export_snapshot()?).lsn)),
+                _ => Ok(Some(Arc::clone(shared.insert(Arc::new(source.export_snapshot()?))))),
             }
         };
         let job = || {
@@ -173,7 +173,7 @@ impl Worker {
                         table: Some(table.1.to_string()),
                         ..SubscriptionError::from(error)
                     };
-                    source.copy_table(&table, snapshot, &mut session).map_err(failed)?;
+                    source.copy_table(&table, &snapshot, &mut session).map_err(failed)?;
                 }
                 Ok(())
             })

@@ -22,6 +22,20 @@ async fn tables_share_a_snapshot_unless_one_is_rewritten_before_its_turn() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_whose_columns_swap_names_before_its_turn_gets_a_later_snapshot() {
+    let pair = Pair::start("CREATE TABLE a (id int); CREATE TABLE b (id int); CREATE TABLE c (x int, y int)");
+    run(pair.source, "INSERT INTO c VALUES (1, 2)");
+    let holder = crate::harness::connect(&crate::harness::config(pair.target)).await;
+    holder.batch_execute("BEGIN; LOCK a, b").await.unwrap();
+    run(pair.target, &create(pair.source));
+    wait_for_rows(pair.target, "SELECT count(*) FROM pg_locks WHERE NOT granted", "2");
+    run(pair.source, "INSERT INTO c VALUES (3, 4)");
+    run(pair.source, "ALTER TABLE c RENAME x TO z; ALTER TABLE c RENAME y TO x; ALTER TABLE c RENAME z TO y");
+    holder.batch_execute("COMMIT").await.unwrap();
+    wait_for_rows(pair.target, "SELECT x, y FROM c ORDER BY x", "2|1\n4|3");
+}
+
 #[test]
 fn rows_of_other_partitions_are_written_through_the_root() {
     let tables = ["copied", "streamed"];

@@ -3,25 +3,24 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::Oid;
 use alluvium_session::{RelationName, WorkerSession};
-use alluvium_storage::Lsn;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::{Source, qualified};
+use super::{Snapshot, Source, qualified};
 
 impl Source {
-    /// Copies a table in the open transaction, whose snapshot has the position `snapshot`.
+    /// Copies a table in the open transaction, which reads at `snapshot`.
     pub(crate) fn copy_table(
         &mut self,
         table: &(Oid, RelationName),
-        snapshot: Lsn,
+        snapshot: &Snapshot,
         session: &mut WorkerSession,
     ) -> Result<()> {
         self.client.query("SAVEPOINT unlocked")?;
-        self.lock_unchanged(&table.1)?;
+        self.lock_unchanged(&table.1, snapshot)?;
         let (columns, copy) = self.copy_statement(&table.1)?;
         self.without_timeout(|client| {
             client.begin_copy_out(&copy)?;
-            session.copy_table(table, &columns, snapshot, &mut || client.read_copy())
+            session.copy_table(table, &columns, snapshot.lsn, &mut || client.read_copy())
         })?;
         // The table's lock would otherwise hold up DDL at the source until all tables have been copied.
         self.client.query("ROLLBACK TO unlocked; RELEASE unlocked").map(drop)
