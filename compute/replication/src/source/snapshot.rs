@@ -57,8 +57,13 @@ impl Source {
         let relation = qualified(name);
         let oid = format!("{}::regclass", escape_literal(&relation));
         // LOCK TABLE would need a privilege on the whole table, and the role may have one only on the published columns.
-        // A query would be planned, which runs functions of the table's indexes. `pg_partition_tree` locks the partitions.
-        let lock = format!("PREPARE locking AS SELECT FROM ONLY {relation}; DEALLOCATE locking");
+        let lock = if self.client.query_one("SELECT version()")?.text(0)?.contains("Alluvium") {
+            // Alluvium takes a statement's locks only when it runs that statement.
+            format!("SELECT FROM ONLY {relation} LIMIT 0")
+        } else {
+            // PostgreSQL's planner would run functions of the table's indexes. `pg_partition_tree` locks the partitions.
+            format!("PREPARE locking AS SELECT FROM ONLY {relation}; DEALLOCATE locking")
+        };
         self.without_timeout(|client| client.query(&lock))?;
         let changed = self.client.query(&format!(
             "SELECT 1 FROM (SELECT {oid} UNION SELECT relid FROM pg_partition_tree({oid})) present (id)
