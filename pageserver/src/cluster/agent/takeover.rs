@@ -136,6 +136,8 @@ impl Agent {
                     local.retain(move |other| other != key).await;
                 }
                 self.host.stand_ins().remove(key);
+                // If the shard was dormant, the requests for the other shards of its branch must not wait for it any longer.
+                self.host.demand().change_detached(|detached| detached.retain(|other| *other != key));
             }
             None => {}
         }
