@@ -15,7 +15,7 @@ use alluvium_logstore::history::run_id;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
