@@ -49,7 +49,7 @@ impl std::fmt::Display for Doubt {
             Self::Unverified => "has not been verified",
             Self::Differs => "has rows that differ",
             Self::Altered => "has been created, altered or rewritten",
-            Self::Disturbed => "has not been verified since a fault of the stream or a write by hand",
+            Self::Disturbed => "has not been verified since a restart, a fault of the stream or a write by hand",
             Self::NewFile => "has been truncated or compacted",
         })
     }
@@ -151,7 +151,8 @@ fn incidents(stream: &mut Stream<'_>) -> Result<String> {
         "SELECT concat_ws(' ', oid, pubinsert, pubupdate, pubdelete, pubtruncate, {version}) FROM pg_publication WHERE pubname = '{name}'"
     ))?;
     let counts = if to.is_alluvium {
-        "concat_ws(' ', subid, errors, missing_rows) FROM alluvium_subscriptions"
+        // The counts begin at zero in another process, which would hide the events before a restart or a failover.
+        "concat_ws(' ', subid, errors, missing_rows, extract(epoch FROM pg_postmaster_start_time())) FROM alluvium_subscriptions"
     } else if to.version >= 15 {
         "concat_ws(' ', subid, apply_error_count) FROM pg_stat_subscription_stats"
     } else {
