@@ -12,7 +12,7 @@ use postgres_protocol::escape::escape_literal;
 use crate::dump::Definition;
 use crate::layout::with_relations;
 use crate::server::Server;
-use crate::{Context, StartOptions, failure, schema};
+use crate::{Context, StartOptions, failure, schema, transfer};
 
 /// A valid CHECK constraint of a table or domain of the target.
 pub(crate) struct CheckConstraint {
@@ -24,6 +24,8 @@ pub(crate) struct CheckConstraint {
     invalidate: String,
     /// The statements that then test the rows, as its owner.
     validate: String,
+    /// For a domain, the statements that test its values at any depth, each as the owner of a table.
+    searches: Vec<String>,
 }
 
 impl CheckConstraint {
@@ -39,8 +41,13 @@ impl CheckConstraint {
                 calls_routine: row.text(2)? == "t",
                 invalidate: as_owner(4)?,
                 validate: as_owner(5)?,
+                searches: Vec::new(),
             };
-            checks.entry(check.label.clone()).or_insert(check).tables.insert(row.parse(3)?);
+            let check = checks.entry(check.label.clone()).or_insert(check);
+            check.tables.insert(row.parse(3)?);
+            if let Some(block) = row.optional(6)? {
+                check.searches.push(transfer::as_owner(row.text(3)?, &format!("DO {}", escape_literal(block))));
+            }
         }
         Ok(checks.into_values().collect())
     }
@@ -48,10 +55,17 @@ impl CheckConstraint {
     /// Tests the rows in an open transaction, and changes nothing. Returns the error of a row, if there is one.
     pub fn violation(&self, target: &mut Server) -> Result<Option<SqlError>> {
         target.run(&format!("SAVEPOINT tested; {}; SET LOCAL alluvium.check_constraints = on", self.invalidate))?;
-        let outcome = schema::attempt(target, &self.validate)?;
+        let mut outcome = schema::attempt(target, &self.validate)?;
+        // As in PostgreSQL, ALTER DOMAIN cannot validate a domain that a column has inside an array, a range or a composite type.
+        if !self.searches.is_empty()
+            && outcome.as_ref().is_err_and(|error| error.state() == SqlState::FEATURE_NOT_SUPPORTED)
+        {
+            // `as_owner` expects this table.
+            target.run("CREATE TEMPORARY TABLE IF NOT EXISTS incoming (unused text)")?;
+            outcome = schema::attempt(target, &self.searches.join(";"))?;
+        }
         target.run("ROLLBACK TO tested; RELEASE tested")?;
-        // As in PostgreSQL, a domain cannot be validated once a column has it inside an array or a composite type.
-        Ok(outcome.err().filter(|error| !error.message().contains("cannot alter type")))
+        Ok(outcome.err())
     }
 }
 
