@@ -31,6 +31,7 @@ mod fence;
 mod jobs;
 mod layout;
 mod progress;
+mod reading;
 mod roles;
 mod schema;
 mod server;

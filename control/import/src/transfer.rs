@@ -7,10 +7,10 @@ use alluvium_replication::client::Client;
 use postgres_protocol::escape::escape_literal;
 
 use crate::assessment::constraints;
-use crate::failure;
 use crate::layout::{Layout, Relation};
 use crate::server::Server;
 use crate::stream::Stream;
+use crate::{failure, reading};
 
 /// The sequences of one transaction, each of which takes a lock.
 const SEQUENCES_PER_BATCH: usize = 500;
@@ -20,8 +20,8 @@ const COPY_BYTES: usize = 64 << 10;
 /// Copies the positions of the sequences that differ.
 pub(crate) fn copy_sequences(stream: &mut Stream<'_>, layout: &Layout) -> Result<()> {
     for batch in layout.sequences().chunks(SEQUENCES_PER_BATCH) {
-        let reads: Vec<String> = batch.iter().map(|name| format!("SELECT last_value, is_called FROM {name}")).collect();
-        let (wanted, present) = (stream.from.rows(&reads.join(";"))?, stream.to.rows(&reads.join(";"))?);
+        let wanted = reading::sequences(stream.from, batch)?;
+        let present = reading::sequences(stream.to, batch)?;
         let mut writes = Vec::new();
         for ((name, wanted), present) in batch.iter().zip(wanted).zip(present) {
             if wanted != present {
@@ -64,6 +64,7 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
     let columns = if columns.is_empty() { columns } else { format!("({columns})") };
     // TRUNCATE would refuse a table that a foreign key refers to.
     let (delete, target) = (format!("DELETE FROM ONLY {name}"), format!("{}::regclass", escape_literal(name)));
+    pin_name(to, name)?;
     let is_trusted = to.exists(&format!(
             "SELECT 1 FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {target} AND (rolsuper OR rolname = current_user)"
         ))?;
@@ -98,6 +99,17 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
         to.call(Client::finish_copy_in)?;
     }
     to.run(&after)
+}
+
+/// Keeps a name from passing to another role's table until the transaction ends. The lock of a table does not keep its schema from being
+/// renamed. A change of that schema's privileges does, so its owner is granted one that owners have by default.
+fn pin_name(server: &mut Server, table: &str) -> Result<()> {
+    let grant: String = server.value(&format!(
+        "SELECT format('GRANT USAGE ON SCHEMA %I TO %s', nspname, nspowner::regrole) FROM pg_namespace
+         WHERE nspname = (parse_ident({}))[1]",
+        escape_literal(table)
+    ))?;
+    server.run(&format!("{grant}; LOCK TABLE ONLY {table} IN ROW EXCLUSIVE MODE"))
 }
 
 /// A statement that runs others as the owner of a table. They may read `pg_temp.incoming`.

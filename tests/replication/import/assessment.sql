@@ -15,6 +15,13 @@ CREATE TABLE addresses (id int PRIMARY KEY, zone text CONSTRAINT is_known CHECK 
 INSERT INTO addresses VALUES (1, 'here', 'lower', now());
 ALTER DOMAIN code ADD CONSTRAINT is_upper CHECK (VALUE = upper(VALUE)) NOT VALID;
 
+-- ALTER DOMAIN cannot validate these. Only the first one is broken.
+CREATE DOMAIN due AS timestamptz CONSTRAINT is_due CHECK (VALUE >= now());
+CREATE DOMAIN title AS varchar(9) CHECK (VALUE IS NOT NULL AND VALUE <> '');
+CREATE TYPE task AS (title title, dates due[]);
+CREATE TABLE plans (id int PRIMARY KEY, tasks task[]);
+INSERT INTO plans VALUES (1, ARRAY[NULL, ROW('a', ARRAY[now()])::task]);
+
 CREATE TABLE offers (id int PRIMARY KEY, ends timestamptz CONSTRAINT recent_enough CHECK (ends >= now()), zone varchar REFERENCES zones)
     PARTITION BY RANGE (id);
 CREATE TABLE offers_1 PARTITION OF offers DEFAULT;

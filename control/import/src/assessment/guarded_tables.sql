@@ -1,6 +1,6 @@
 -- PostgreSQL simplifies the expressions of a table's indexes, statistics and partition key whenever it plans a query on that table.
 -- This calls immutable functions as the querying role. These are the tables in whose tree of partitions it could reach untrusted code.
-SELECT name FROM relations WHERE coalesce(pg_partition_root(oid), oid) IN (
+SELECT name FROM {tables} WHERE coalesce(pg_partition_root(oid), oid) IN (
     SELECT coalesce(pg_partition_root(relation), relation)
     FROM (SELECT 'pg_class'::regclass, indexrelid, indrelid FROM pg_index
         UNION ALL SELECT 'pg_statistic_ext'::regclass, oid, stxrelid FROM pg_statistic_ext

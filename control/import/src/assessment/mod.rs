@@ -13,6 +13,7 @@ use alluvium_base::error::Result;
 use postgres_protocol::escape::escape_literal;
 
 use crate::layout::with_relations;
+use crate::reading::Queries;
 use crate::server::Server;
 
 /// The rows of each table that the check tries.
@@ -49,7 +50,7 @@ impl Sample {
 }
 
 /// A query that can also read `untrusted`, the roles of the source whose code must not run as the importing role.
-fn with_untrusted(query: &str, trusted: &[String]) -> String {
+pub(crate) fn with_untrusted(query: &str, trusted: &[String]) -> String {
     let trusted = Vec::from_iter(trusted.iter().map(|role| escape_literal(role))).join(", ");
     with_relations(&format!(
         ", untrusted AS (
@@ -60,13 +61,23 @@ fn with_untrusted(query: &str, trusted: &[String]) -> String {
 
 /// The tables of the source that the check must not query, because the planner could run code of a role that is not `trusted`.
 pub(crate) fn guarded_tables(source: &mut Server, trusted: &[String]) -> Result<BTreeSet<String>> {
-    source.names(&with_untrusted(include_str!("guarded_tables.sql"), trusted))
+    source.names(&with_untrusted(&include_str!("guarded_tables.sql").replace("{tables}", "relations"), trusted))
 }
 
-/// A session for queries on the other tables.
-pub(crate) fn reader(source: &Server) -> Result<Server> {
+/// Whether the table with this OID is such a table.
+pub(crate) fn is_guarded(source: &mut Server, oid: u32, trusted: &[String]) -> Result<bool> {
+    let table = format!("(SELECT '{oid}'::oid, '') chosen (oid, name)");
+    source.exists(&with_untrusted(&include_str!("guarded_tables.sql").replace("{tables}", &table), trusted))
+}
+
+/// Whether [`reader`] can create its temporary functions. The check reports an error otherwise.
+pub(crate) fn can_query(source: &mut Server) -> Result<bool> {
+    source.exists("SELECT 1 WHERE NOT pg_is_in_recovery() AND has_database_privilege(current_database(), 'TEMPORARY')")
+}
+
+/// A session for queries on the tables that are not guarded.
+pub(crate) fn reader(source: &Server, trusted: &[String]) -> Result<(Server, Queries)> {
     let mut reader = source.sibling()?;
-    // The planner would otherwise simplify CHECK constraints too.
-    reader.run("SET constraint_exclusion = off; SET default_transaction_read_only = on")?;
-    Ok(reader)
+    let queries = Queries::prepare(&mut reader, trusted)?;
+    Ok((reader, queries))
 }

@@ -5,12 +5,18 @@ use std::collections::BTreeSet;
 use alluvium_base::error::Result;
 
 use super::with_untrusted;
+use crate::reading::Queries;
 use crate::schema::is_transient;
 use crate::server::Server;
 use crate::{Finding, Level, StartOptions};
 
 /// A finding for each foreign key between `readable` tables that a row of the sample breaks.
-pub(super) fn find(reader: &mut Server, readable: &BTreeSet<String>, options: &StartOptions) -> Result<Vec<Finding>> {
+pub(super) fn find(
+    reader: &mut Server,
+    queries: &Queries,
+    readable: &BTreeSet<String>,
+    options: &StartOptions,
+) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for key in reader.rows(&with_untrusted(include_str!("foreign_keys.sql"), &options.trusted_roles))? {
         if !readable.contains(key.text(1)?) || !readable.contains(key.text(2)?) {
@@ -26,9 +32,11 @@ pub(super) fn find(reader: &mut Server, readable: &BTreeSet<String>, options: &S
             needs_match = key.text(7)?,
             matches = key.text(8)?,
         );
-        let (level, message) = match reader.names(&query).map(|mut orphans| orphans.pop_first()) {
+        let orphans = queries.rows(reader, &[key.text(1)?, key.text(2)?], &query, 1);
+        let (level, message) = match orphans.map(|mut orphans| orphans.pop()) {
             Ok(None) => continue,
-            Ok(Some(values)) => {
+            Ok(Some(orphan)) => {
+                let values = orphan.text(0)?;
                 (Level::Violation, format!("key ({columns})={values} is not present in {}", key.text(2)?))
             }
             Err(error) if is_transient(&error) => return Err(error),

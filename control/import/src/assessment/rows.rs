@@ -11,8 +11,9 @@ use alluvium_replication::client::Client;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::constraints::{CheckConstraint, suspend_checks};
-use super::{Sample, guarded_tables, orphans, reader};
+use super::{Sample, can_query, guarded_tables, orphans, reader};
 use crate::layout::with_relations;
+use crate::reading::Queries;
 use crate::schema::is_transient;
 use crate::server::Server;
 use crate::{Context, Finding, Level, StartOptions, transfer};
@@ -94,7 +95,7 @@ pub(crate) fn check(
     scratch: &mut Server,
     options: &StartOptions,
 ) -> Result<Vec<Finding>> {
-    if options.sample == Sample::Rows(0) {
+    if options.sample == Sample::Rows(0) || !can_query(source)? {
         return Ok(Vec::new());
     }
     context.say("trying rows");
@@ -107,8 +108,10 @@ pub(crate) fn check(
     let checks = CheckConstraint::read_all(scratch)?;
     scratch.run("CREATE SCHEMA alluvium_import")?;
     suspend_checks(scratch)?;
-    let reader = connect(source, scratch)?;
-    let mut trial = Trial { reader, scratch, has_all_rows: tables.len() == count, findings: BTreeMap::new() };
+    let trusted = &options.trusted_roles;
+    let (reader, queries) = connect(source, scratch, trusted)?;
+    let mut trial =
+        Trial { reader, queries, trusted, scratch, has_all_rows: tables.len() == count, findings: BTreeMap::new() };
     for name in &guarded {
         let message = "its rows are not tried, because a query could run another role's code as the importing role; see --trust-role";
         trial.add(Level::Warning, name, message);
@@ -126,14 +129,16 @@ pub(crate) fn check(
 }
 
 /// A session at the source that prints values as the scratch database does.
-fn connect(source: &Server, scratch: &mut Server) -> Result<Server> {
-    let mut reader = reader(source)?;
+fn connect(source: &Server, scratch: &mut Server, trusted: &[String]) -> Result<(Server, Queries)> {
+    let (mut reader, queries) = reader(source, trusted)?;
     reader.run(&format!("SET TimeZone = {}", escape_literal(&scratch.value::<String>("SHOW TimeZone")?)))?;
-    Ok(reader)
+    Ok((reader, queries))
 }
 
 struct Trial<'a> {
     reader: Server,
+    queries: Queries,
+    trusted: &'a [String],
     scratch: &'a mut Server,
     /// Whether a routine finds all rows of the source in the tables that it reads.
     has_all_rows: bool,
@@ -156,7 +161,7 @@ impl Trial<'_> {
     }
 
     fn finish(mut self, readable: &BTreeSet<String>, options: &StartOptions) -> Result<Vec<Finding>> {
-        let orphans = orphans::find(&mut self.reader, readable, options)?;
+        let orphans = orphans::find(&mut self.reader, &self.queries, readable, options)?;
         Ok(self.findings.into_values().chain(orphans).collect())
     }
 
@@ -165,12 +170,15 @@ impl Trial<'_> {
         self.scratch.run("SAVEPOINT trial")?;
         let outcome = work(self);
         match &outcome {
-            Ok(()) => self.scratch.run("RELEASE trial")?,
+            Ok(()) => {
+                self.reader.run("ROLLBACK")?;
+                self.scratch.run("RELEASE trial")?;
+            }
             Err(error) if is_transient(error) => return Err(error.clone()),
             Err(_) => {
                 self.scratch.run("ROLLBACK TO trial; RELEASE trial")?;
                 // The old session may be in the middle of a large table.
-                self.reader = connect(&self.reader, self.scratch)?;
+                (self.reader, self.queries) = connect(&self.reader, self.scratch, self.trusted)?;
             }
         }
         Ok(outcome)
@@ -194,8 +202,17 @@ impl Trial<'_> {
     }
 
     fn begin_reading(&mut self, table: &Table, sample: Sample) -> Result<()> {
-        let clauses = sample.clauses(table.estimated_rows);
-        let copy = format!("COPY (SELECT {} FROM ONLY {} {clauses}) TO STDOUT", table.list(""), table.name);
+        let name = &table.name;
+        let columns = table.list("");
+        // A plain COPY is not planned, and the source need not store its result. It cannot read generated columns.
+        let copy = if sample == Sample::All && table.generated.is_empty() {
+            self.reader.run("BEGIN READ ONLY")?;
+            format!("COPY {name} ({columns}) TO STDOUT")
+        } else {
+            let query = format!("SELECT {columns} FROM ONLY {name} {}", sample.clauses(table.estimated_rows));
+            let width = table.given.len() + table.generated.len();
+            format!("COPY ({}) TO STDOUT", self.queries.begin(&mut self.reader, &[name], &query, width)?)
+        };
         self.reader.call(|client| client.begin_copy_out(&copy)).map(drop)
     }
 

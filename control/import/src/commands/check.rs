@@ -1,6 +1,6 @@
 //! The check: everything that would not carry over. It only reads the source, and tries the schema, the routines and rows in a scratch database.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use postgres_protocol::escape::escape_literal;
 use serde::Serialize;
 
@@ -155,25 +155,37 @@ impl<'a> Check<'a> {
     }
 
     fn long_keys(&mut self) -> Result<()> {
+        if !assessment::can_query(&mut self.source)? {
+            return Ok(());
+        }
         // A cast to text could call a function of the type's owner as the importing role. `concat` uses the type's output.
         let candidates = with_relations(
             "SELECT r.name, string_agg(format('octet_length(concat(%I))', attname), ' + ')
              FROM relations r JOIN pg_index k ON k.indrelid = r.oid AND k.indisprimary
              JOIN pg_attribute ON attrelid = r.oid AND attnum = ANY (k.indkey) AND attlen < 0
-             WHERE has_table_privilege(r.oid, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE')
+             WHERE r.relkind = 'r' AND has_table_privilege(r.oid, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE')
                  AND NOT row_security_active(r.oid) AND r.oid IN (
                      SELECT indrelid FROM pg_index JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = c.relam
                      WHERE amname IN ('gin', 'gist', 'spgist'))
              GROUP BY 1",
         );
         let guarded = assessment::guarded_tables(&mut self.source, &self.options.trusted_roles)?;
-        let mut reader = assessment::reader(&self.source)?;
+        let (mut reader, queries) = assessment::reader(&self.source, &self.options.trusted_roles)?;
         for row in self.source.rows(&candidates)? {
             let (table, length) = (row.text(0)?, row.text(1)?);
-            if !guarded.contains(table)
-                && reader.exists(&format!("SELECT 1 FROM ONLY {table} WHERE {length} > {LONG_KEY_BYTES} LIMIT 1"))?
-            {
-                self.add(Level::Warning, table, "has primary keys that may be too long for its GIN or GiST index");
+            if guarded.contains(table) {
+                continue;
+            }
+            let query = format!("SELECT 1 FROM ONLY {table} WHERE {length} > {LONG_KEY_BYTES} LIMIT 1");
+            match queries.rows(&mut reader, &[table], &query, 1) {
+                Ok(rows) if rows.is_empty() => {}
+                Ok(_) => {
+                    self.add(Level::Warning, table, "has primary keys that may be too long for its GIN or GiST index")
+                }
+                Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => {
+                    self.add(Level::Warning, table, &format!("its keys are not measured; {}", error.message()));
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(())

@@ -3,7 +3,6 @@
 pub mod check;
 pub mod copy;
 mod export;
-mod planners;
 mod proof;
 pub mod remove;
 pub mod start;

@@ -10,10 +10,10 @@ use alluvium_replication::client::Row;
 use serde::Serialize;
 
 use super::Import;
-use super::planners::Planners;
 use crate::evidence::{self, Doubt};
 use crate::layout::{Layout, Relation};
 use crate::progress::{self, Meter};
+use crate::reading::Queries;
 use crate::server::{Server, Side};
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
@@ -152,7 +152,7 @@ pub(super) fn compare_tables(
     let has_utf8 = "SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')";
     let is_utf8 = stream.from.exists(has_utf8)? && stream.to.exists(has_utf8)?;
     let source = if snapshots.from.side == Side::Source { &mut snapshots.from } else { &mut snapshots.to };
-    let planners = &Planners::create(source, tables)?;
+    let queries = &Queries::prepare(source, &[])?;
     let mut meter = Meter::new(progress::rows);
     let mut outcomes = BTreeMap::new();
     let mut rows = 0;
@@ -163,8 +163,8 @@ pub(super) fn compare_tables(
         snapshots.align(stream, name)?;
         let Snapshots { from, to, .. } = &mut snapshots;
         let mut comparison = match from.side {
-            Side::Source => Comparison { source: from, target: to, is_utf8, planners },
-            Side::Target => Comparison { source: to, target: from, is_utf8, planners },
+            Side::Source => Comparison { source: from, target: to, is_utf8, queries },
+            Side::Target => Comparison { source: to, target: from, is_utf8, queries },
         };
         let outcome = comparison.compare(name, table)?;
         rows += outcome.rows;
@@ -179,19 +179,20 @@ struct Comparison<'a> {
     target: &'a mut Server,
     /// Whether a text has the same bytes on both sides.
     is_utf8: bool,
-    planners: &'a Planners,
+    queries: &'a Queries,
 }
 
 /// The rows of a result by their first column.
 type Groups = BTreeMap<i64, Row>;
 
 impl Comparison<'_> {
-    /// Runs a query on both sides at once.
-    fn groups(&mut self, table: &str, query: &str) -> Result<[Groups; 2]> {
-        let planners = self.planners;
+    /// Runs a query with `width` columns on both sides at once.
+    fn groups(&mut self, table: &str, width: usize, query: &str) -> Result<[Groups; 2]> {
+        let queries = self.queries;
         let read = |server: &mut Server| -> Result<Groups> {
-            let rows =
-                if server.side == Side::Source { planners.rows(server, table, query) } else { server.rows(query) };
+            // The target of an export has only code of roles that the user has trusted.
+            let is_trusted = server.side == Side::Target && !server.is_alluvium;
+            let rows = if is_trusted { server.rows(query) } else { queries.rows(server, &[table], query, width) };
             rows?.into_iter().map(|row| Ok((row.parse::<i64>(0)?, row))).collect()
         };
         let Self { source, target, .. } = self;
@@ -216,7 +217,7 @@ impl Comparison<'_> {
         let (columns, key) = (table.list(|_| true), table.list(|column| column.is_key));
         let key = if key.is_empty() { &columns } else { &key };
         let (sums, key_hash) = (format!("count(*), sum({})", self.hash(&columns)), self.hash(key));
-        let totals = self.groups(name, &format!("SELECT 0, {sums} FROM ONLY {name}"))?;
+        let totals = self.groups(name, 3, &format!("SELECT 0, {sums} FROM ONLY {name}"))?;
         let count = |side: &Groups| side.get(&0).map_or(Ok(0), |row| row.parse::<u64>(1));
         let mut outcome = Outcome { rows: count(&totals[0])?, differences: Vec::new() };
         if unequal(&totals).is_empty() {
@@ -225,10 +226,12 @@ impl Comparison<'_> {
         // The number of buckets, and of the rows in one, is about the square root of the table's size.
         let bucket =
             format!("{key_hash} & {}", count(&totals[0])?.max(count(&totals[1])?).isqrt().next_power_of_two() - 1);
-        let buckets = unequal(&self.groups(name, &format!("SELECT {bucket}, {sums} FROM ONLY {name} GROUP BY 1"))?);
+        let buckets =
+            unequal(&self.groups(name, 3, &format!("SELECT {bucket}, {sums} FROM ONLY {name} GROUP BY 1"))?);
         let buckets = buckets.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
         let rows = self.groups(
             name,
+            4,
             &format!(
                 "SELECT {key_hash}, {sums}, min(left(ROW({key})::text, 200) COLLATE \"C\") FROM ONLY {name}
              WHERE {bucket} = ANY ('{{{buckets}}}') GROUP BY 1"

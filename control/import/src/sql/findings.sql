@@ -5,6 +5,8 @@ UNION ALL SELECT 'error', 'source', 'has the schema alluvium_import of another i
     FROM pg_namespace WHERE nspname = 'alluvium_import'
 UNION ALL SELECT 'error', 'DATABASE ' || datname, 'must be owned by the importing role, or by a role that it inherits'
     FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'USAGE')
+UNION ALL SELECT 'error', 'DATABASE ' || current_database(), 'must grant TEMPORARY to the importing role'
+    WHERE NOT has_database_privilege(current_database(), 'TEMPORARY')
 UNION ALL SELECT 'error', 'default_transaction_read_only', 'is set for the database, and the cutover would overwrite it; reset it'
     FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
     WHERE datname = current_database() AND setrole = 0 AND setting ~ '^default_transaction_read_only='
