@@ -154,7 +154,9 @@ fn incidents(stream: &mut Stream<'_>) -> Result<String> {
         // The counts begin at zero in another process, which would hide the events before a restart or a failover.
         "concat_ws(' ', subid, errors, missing_rows, extract(epoch FROM pg_postmaster_start_time())) FROM alluvium_subscriptions"
     } else if to.version >= 15 {
-        "concat_ws(' ', subid, apply_error_count) FROM pg_stat_subscription_stats"
+        // A crash resets all statistics. Only those of the whole server show when that was.
+        "concat_ws(' ', subid, apply_error_count, extract(epoch FROM stats_reset), (SELECT extract(epoch FROM stats_reset) FROM pg_stat_archiver))
+         FROM pg_stat_subscription_stats"
     } else {
         "oid FROM pg_subscription"
     };

@@ -26,6 +26,7 @@ const REFUSAL: &str = "
         AND (TG_OP <> 'TRUNCATE' OR pg_catalog.current_setting('session_replication_role') <> 'replica') THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'this database was made read-only by alluvium ctl import or export';
     ELSIF current_setting('alluvium_import.bypass', true) = 'on' AND current_setting('application_name') !~ '^alluvium_import_' THEN
+        PERFORM pg_advisory_xact_lock_shared(hashtext('alluvium_import.bypasses'), 0);
         PERFORM nextval('alluvium_import.bypasses');
     END IF;";
 
@@ -46,9 +47,15 @@ pub(crate) fn create(server: &mut Server, name: &str) -> Result<()> {
     ))
 }
 
-/// A number that grows whenever a session of the user writes past the closed fence.
-pub(crate) fn bypasses(server: &mut Server) -> Result<u64> {
-    server.value("SELECT last_value + is_called::int FROM alluvium_import.bypasses")
+/// A text that changes whenever a session of the user writes past the closed fence.
+pub(crate) fn bypasses(server: &mut Server) -> Result<String> {
+    let count = server.value("SELECT last_value + is_called::int FROM alluvium_import.bypasses")?;
+    let is_open = server.exists(
+        "SELECT 1 FROM pg_locks JOIN pg_database d ON d.oid = database
+         WHERE locktype = 'advisory' AND classid = hashtext('alluvium_import.bypasses')::oid AND datname = current_database()",
+    )?;
+    // An open transaction has been counted already, but a comparison cannot see its rows yet.
+    if is_open { server.random_text() } else { Ok(count) }
 }
 
 /// Whether [`create`] has committed for this import.

@@ -104,6 +104,18 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
 /// Keeps a name from passing to another role's table until the transaction ends. The lock of a table does not keep its schema from being
 /// renamed. A change of that schema's privileges does, so its owner is granted one that owners have by default.
 fn pin_name(server: &mut Server, table: &str) -> Result<()> {
+    // GRANT only warns if the importing role lacks the rights of the schema's owner.
+    let renamers = server.names(&format!(
+        "SELECT nspowner::regrole FROM pg_namespace, pg_roles r
+         WHERE nspname = (parse_ident({}))[1] AND NOT pg_has_role(nspowner, 'USAGE') AND pg_has_role(r.oid, nspowner, 'USAGE')
+             AND has_database_privilege(r.oid, current_database(), 'CREATE') AND NOT pg_has_role(r.oid, current_user, 'MEMBER')",
+        escape_literal(table)
+    ))?;
+    if let Some(owner) = renamers.first() {
+        return Err(failure(format!(
+            "role {owner} owns the schema of {table} and could replace that table during its copy; grant it to the importing role"
+        )));
+    }
     let grant: String = server.value(&format!(
         "SELECT format('GRANT USAGE ON SCHEMA %I TO %s', nspname, nspowner::regrole) FROM pg_namespace
          WHERE nspname = (parse_ident({}))[1]",

@@ -74,6 +74,16 @@ fn late_migrations_and_writes_by_hand_outdate_a_verification() {
     import.ctl(&["copy", "prices"]);
     import.ctl(&["verify"]);
 
+    // A verification cannot see the rows of a transaction that is still open.
+    let writer = runtime.block_on(connect(&config(import.target)));
+    runtime.block_on(writer.batch_execute(BYPASS)).unwrap();
+    runtime.block_on(writer.batch_execute("BEGIN; INSERT INTO staging VALUES (1)")).unwrap();
+    import.ctl(&["verify"]);
+    runtime.block_on(writer.batch_execute("COMMIT")).unwrap();
+    import.fails(&["cutover"], &["a write by hand"]);
+    import.at_target(&format!("{BYPASS} DELETE FROM staging"));
+    import.ctl(&["verify"]);
+
     import.at_target(&format!("{BYPASS} SET ROLE shop; DELETE FROM prices"));
     import.fails(&["cutover"], &["a write by hand"]);
     import.ctl(&["cutover", "--risk-wrong-rows"]);
