@@ -156,7 +156,7 @@ impl ChangeFeed for World {
         Ok(floor)
     }
 
-    fn append(&self, _: u32, _: &[u8]) -> Result<Lsn> {
+    fn append(&self, _: alluvium_base::store::NewChange<'_>) -> Result<Lsn> {
         unreachable!("slots write no change")
     }
 }
