@@ -104,7 +104,7 @@ enum ImportCommand {
     Verify,
     /// Copies tables again to the side that follows, while the application keeps writing.
     Copy(CopyArguments),
-    /// Moves the writes to Alluvium. It needs a current verification.
+    /// Moves the writes to Alluvium. It verifies the rows if that has not been done, and refuses after a failed or outdated verification.
     Cutover {
         /// Stream all later changes to the source, so that `rollback` is possible.
         #[arg(long)]

@@ -21,7 +21,9 @@ fn rewritten_tables_are_copied_again_in_both_directions() {
     let import = Move::new("postgres", "app");
     run(import.source, TABLES);
     import.ctl(&START);
-    import.fails(&["cutover"], &["has not been verified", "--risk-wrong-rows"]);
+    import.at_target(&format!("{BYPASS} INSERT INTO staging VALUES (1)"));
+    import.fails(&["cutover"], &["has rows that differ", "--risk-wrong-rows"]);
+    import.ctl(&["copy", "staging"]);
     import.ctl(&["verify"]);
 
     run(import.source, REWRITE);

@@ -22,7 +22,6 @@ fn a_write_is_refused_or_reaches_the_source() {
     let outcomes = at_source(LONG_ENTRIES);
     assert!(outcomes.contains("accepted") && outcomes.contains("index row size 2712"), "{outcomes}");
     ctl(&["--unkeyed", "full"]);
-    ctl(&["verify"]);
     ctl(&["cutover", "--keep-source-current"]);
 
     assert_eq!(import.at_target(LONG_ENTRIES), outcomes);

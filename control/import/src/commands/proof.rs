@@ -19,14 +19,18 @@ use crate::snapshots::Snapshots;
 const MAX_NAMED_TABLES: usize = 10;
 
 impl Import<'_> {
-    /// Fails unless each streamed table has a current verification. A rollback is urgent, so it repairs the doubtful tables itself.
+    /// Fails if the verification of a streamed table has failed or is outdated, and compares the tables that have had none.
+    /// A rollback is urgent, so it repairs the doubtful tables itself.
     pub(super) fn prove_before_pause(&mut self, old: Side) -> Result<()> {
         let doubts = self.doubts(old)?;
         if old == Side::Target {
             return self.repair(old, &doubts.into_keys().collect());
         }
-        let with_new_files = require_verified(doubts)?;
-        let unequal = self.compare(old, &with_new_files)?.unequal_tables();
+        let (unverified, others): (Doubts, Doubts) =
+            doubts.into_iter().partition(|(_, doubt)| *doubt == Doubt::Unverified);
+        let mut tables = require_verified(others)?;
+        tables.extend(unverified.into_keys());
+        let unequal = self.compare(old, &tables)?.unequal_tables();
         refuse_differences(unequal)
     }
 
