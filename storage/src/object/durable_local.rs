@@ -50,6 +50,8 @@ pub struct DurableLocal {
     /// Directories already known to be durable themselves.
     directories: Arc<Mutex<HashSet<PathBuf>>>,
     syncs: Arc<Syncs>,
+    /// Lets one task at a time wait for [`LOCK_FILE`]. That wait occupies a blocking thread, and the lock's holder needs one to go on.
+    lock_queue: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Makes a file or a directory durable.
@@ -219,7 +221,7 @@ impl DurableLocal {
         let root = Root::open(root.canonicalize().map_err(failed)?).map_err(failed)?;
         remove_staged(&root.path).map_err(failed)?;
         let files = Arc::new(LocalFileSystem::new_with_prefix(&root.path)?);
-        Ok(DurableLocal { files, root: Arc::new(root), directories: Arc::default(), syncs })
+        Ok(DurableLocal { files, root: Arc::new(root), directories: Arc::default(), syncs, lock_queue: Arc::default() })
     }
 
     /// Whether the store may be used. The file system may take its time to answer: not on a thread of the runtime.
@@ -277,7 +279,10 @@ impl DurableLocal {
     /// Held while an object is compared and changed, by one process and task at a time.
     async fn lock(&self) -> Result<File> {
         let lock_path = self.root.path.join(LOCK_FILE);
+        let turn = self.lock_queue.clone().lock_owned().await;
         blocking(move || {
+            // The thread keeps the turn, because it goes on waiting when this future is dropped.
+            let _turn = turn;
             let lock = OpenOptions::new().create(true).truncate(false).write(true).open(lock_path).map_err(failed)?;
             lock.lock().map_err(failed)?;
             Ok(lock)

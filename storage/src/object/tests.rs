@@ -300,3 +300,16 @@ async fn a_range_beyond_the_end_is_not_retried_like_an_outage() {
     store.put("short", vec![0; 10].into()).await.expect("memory");
     assert!(matches!(store.get_range("short", 20..30).await, Err(ObjectError::Permanent { .. })));
 }
+
+#[test]
+fn more_swaps_than_blocking_threads_finish_in_a_directory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = local(&directory);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().max_blocking_threads(2).build().expect("a runtime");
+    let keys = Vec::from_iter((0..16).map(|number| format!("manifest-{number}")));
+    let swaps = futures::future::try_join_all(keys.iter().map(|key| store.swap(key, None, Bytes::from_static(b"one"))));
+    let outcome = runtime.block_on(async { tokio::time::timeout(std::time::Duration::from_secs(60), swaps).await });
+    runtime.shutdown_background();
+    outcome.expect("the swaps do not deadlock").expect("each creates its object");
+}
