@@ -1,5 +1,6 @@
 //! `alluvium ctl status`, the whole cluster on one screen, and `alluvium ctl health`, the check of one process.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::Method;
@@ -42,9 +43,9 @@ pub async fn run(api: &Api) -> Result<(), String> {
     let paths = ["instances", "", "branches", "shards", "cacheNodes", "log", "storage"];
     let mut found = futures::future::try_join_all(paths.map(|path| api.get(path))).await?;
     let [instances, cluster, branches, shards, caches, log, storage] = &mut found[..] else { unreachable!() };
+    let owners = owners_of_answering_shards(shards, storage);
     for server in shards["pageServers"].as_array_mut().into_iter().flatten() {
-        let all = list(storage, "branches").iter().flat_map(|branch| list(branch, "shards"));
-        let answering = all.filter(|shard| shard["owner"] == server["id"] && shard["state"] != "UNSERVED").count();
+        let answering = owners.iter().filter(|owner| **owner == server["id"]).count();
         server["answeringShards"] = answering.into();
     }
     let status = json!({
@@ -59,6 +60,21 @@ pub async fn run(api: &Api) -> Result<(), String> {
     });
     api.output.show(&status, print);
     Ok(())
+}
+
+/// One entry for each shard that has answered. The usage of a dormant shard comes from its record, and says nothing about its owner.
+fn owners_of_answering_shards(shards: &Value, storage: &Value) -> Vec<Value> {
+    let dormant = list(shards, "shards").iter().filter(|shard| shard["dormant"] == true);
+    let dormant: BTreeSet<_> = dormant.map(|shard| (text(shard, "branch"), count(shard, "shard"))).collect();
+    let mut owners = Vec::new();
+    for branch in list(storage, "branches") {
+        for shard in list(branch, "shards") {
+            if shard["state"] != "UNSERVED" && !dormant.contains(&(text(branch, "branch"), count(shard, "shard"))) {
+                owners.push(shard["owner"].clone());
+            }
+        }
+    }
+    owners
 }
 
 fn print(status: &Value) {
