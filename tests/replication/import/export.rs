@@ -16,6 +16,7 @@ fn an_application_moves_out_under_load() {
     run(
         export.source,
         "DELETE FROM customers WHERE id > 5; CREATE SEQUENCE restarted;
+         REFRESH MATERIALIZED VIEW total; REFRESH MATERIALIZED VIEW doubled;
          CREATE TABLE prices (id int PRIMARY KEY, price bigint); INSERT INTO prices VALUES (1, 2)",
     );
     let load = Load::start(&export);
