@@ -310,6 +310,5 @@ fn more_swaps_than_blocking_threads_finish_in_a_directory() {
     let keys = Vec::from_iter((0..16).map(|number| format!("manifest-{number}")));
     let swaps = futures::future::try_join_all(keys.iter().map(|key| store.swap(key, None, Bytes::from_static(b"one"))));
     let outcome = runtime.block_on(async { tokio::time::timeout(std::time::Duration::from_secs(60), swaps).await });
-    runtime.shutdown_background();
     outcome.expect("the swaps do not deadlock").expect("each creates its object");
 }
