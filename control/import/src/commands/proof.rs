@@ -22,6 +22,10 @@ impl Import<'_> {
     /// Fails if the verification of a streamed table has failed or is outdated, and compares the tables that have had none.
     /// A rollback is urgent, so it repairs the doubtful tables itself.
     pub(super) fn prove_before_pause(&mut self, old: Side) -> Result<()> {
+        // PostgreSQL 14 does not count the errors of a subscription, so no stamp shows a transaction that was skipped there.
+        if old == Side::Target && self.source.version < 15 {
+            self.state.plan.evidence_mut(old).expire();
+        }
         let doubts = self.doubts(old)?;
         if old == Side::Target {
             return self.repair(old, &doubts.into_keys().collect());
