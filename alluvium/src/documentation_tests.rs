@@ -196,3 +196,11 @@ fn no_heading_of_a_server_has_more_than_ten_options() {
         }
     }
 }
+
+/// The tiers share their environment, and with this option an operator token can obtain the cluster token.
+#[test]
+fn control_takes_its_cluster_id_only_from_the_command_line() {
+    let program = crate::command();
+    let mut options = program.find_subcommand("control").expect("it exists").get_arguments();
+    assert_eq!(options.find(|arg| arg.get_id() == "cluster_id").expect("it exists").get_env(), None);
+}

@@ -1,21 +1,16 @@
 //! The one binary. Each subcommand wires the crates together; there is no logic here.
 
-mod admin;
-mod ctl;
 #[cfg(test)]
 mod documentation_tests;
-mod frontend;
 mod options;
-mod process;
 mod roles;
 
 use std::io::Write;
 use std::process::ExitCode;
 
 use alluvium_base::memory::Metered;
+use alluvium_process::{CommandError, Context, server_log};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-
-use crate::process::server_log;
 
 /// Loads and large transactions take and give back memory in bursts, on many threads. The C library's allocator keeps much
 /// of that for itself, far beyond `--memory`; this one gives it back. The wrapper counts the memory of sessions.
@@ -67,7 +62,7 @@ enum Command {
     /// Runs a standard benchmark against any PostgreSQL-compatible server.
     Bench(roles::bench::BenchArguments),
     /// Administers a running database through the admin API.
-    Ctl(ctl::CtlArguments),
+    Ctl(alluvium_ctl::CtlArguments),
     /// Prints the completion script for a shell.
     Completions {
         /// The shell.
@@ -78,14 +73,14 @@ enum Command {
 /// The definition of the command line.
 fn command() -> clap::Command {
     Arguments::command().mut_subcommands(|one| {
-        if one.get_name() == "ctl" { ctl::arrange(one) } else { one.mut_args(options::headings::group) }
+        if one.get_name() == "ctl" { alluvium_ctl::arrange(one) } else { one.mut_args(options::headings::group) }
     })
 }
 
-fn print_completions(shell: clap_complete::Shell) -> Result<(), String> {
+fn print_completions(shell: clap_complete::Shell) -> Result<(), CommandError> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "alluvium", &mut script);
-    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write the shell completion script: {error}"))
+    std::io::stdout().write_all(&script).context("cannot write the shell completion script")
 }
 
 fn main() -> ExitCode {
@@ -102,13 +97,15 @@ fn main() -> ExitCode {
         Command::Cache(arguments) => roles::cache::run(arguments),
         Command::Control(arguments) => roles::control::run(*arguments),
         Command::Bench(arguments) => roles::bench::run(arguments),
-        Command::Ctl(arguments) => ctl::run(arguments, matches.subcommand_matches("ctl").expect("it was parsed")),
+        Command::Ctl(arguments) => {
+            alluvium_ctl::run(arguments, matches.subcommand_matches("ctl").expect("it was parsed"))
+        }
         Command::Completions { shell } => print_completions(shell),
     });
     let code = match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            server_log::fatal(&message);
+        Err(error) => {
+            server_log::fatal(&error);
             ExitCode::FAILURE
         }
     };

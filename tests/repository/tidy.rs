@@ -34,8 +34,14 @@ const CRATES: &[&str] = &[
     "compute/failover",
     "compute/wire",
     "compute/replication",
+    "compute/node",
     "control/import",
     "control/api",
+    "control/process",
+    "control/options",
+    "control/admin",
+    "compute/frontend",
+    "control/ctl",
     "benches/workload",
     "alluvium",
     "tests/features",
@@ -102,6 +108,10 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
     ("control/api", &["logstore", "transport", "tonic", "base", "session", "compute", "raft", "datafusion", "arrow"]),
+    ("compute/node", &["columnar", "wire", "clap", "rand", "tonic", "axum"]),
+    ("compute/frontend", &["clap"]),
+    ("control/admin", &["clap"]),
+    ("control/process", &["clap", "session", "compute"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
@@ -128,6 +138,11 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         "compute/failover/src",
         &["tokio::net", "std::net", "SystemTime", "WallClock::default"],
         "the host has the sockets and the clock",
+    ),
+    (
+        "compute/node/src",
+        &["tokio::net", "std::net", "SystemTime", "WallClock::default", "tokio::spawn", "tokio::task"],
+        "the environment has the sockets, the clock and the threads",
     ),
     ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
     ("compute/pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
@@ -259,6 +274,16 @@ fn folders_stay_small() {
     report(&format!("a folder has at most {MAX_ENTRIES} entries"), &large.collect::<Vec<_>>());
 }
 
+/// The binary declares the options of the servers and joins the libraries. Logic in it could be used neither by the simulator nor by
+/// `ctl`, and it is compiled last, while the other cores are idle. Meet the limit by moving an idea to a library, not by joining lines.
+#[test]
+fn the_binary_only_wires() {
+    const MAX_BINARY_LINES: usize = 4_000;
+    let sources = texts(&[".rs"]).into_iter().filter(|(path, _)| path.starts_with("alluvium/src/"));
+    let lines: usize = sources.map(|(_, text)| text.lines().count()).sum();
+    assert!((1..=MAX_BINARY_LINES).contains(&lines), "alluvium/src has {lines} of at most {MAX_BINARY_LINES} lines");
+}
+
 #[test]
 fn each_crate_has_one_name() {
     let aliases = ["extern crate ", "pub use alluvium_"];
@@ -370,7 +395,7 @@ fn unsupervised_work(source: &str) -> Vec<usize> {
 /// Clippy's list of banned methods is one for the whole workspace, and the other tiers run no statements.
 #[test]
 fn statements_reach_other_threads_only_by_a_handoff() {
-    const REACHED: [&str; 4] = ["sql/", "compute/", "storage/", "alluvium/src/frontend/"];
+    const REACHED: [&str; 3] = ["sql/", "compute/", "storage/"];
     /// The first has no SQL, and the second is the model of a test.
     const NOT_REACHED: [&str; 2] = ["compute/failover/", "compute/engine/src/sync/model.rs"];
     assert_eq!(
@@ -459,7 +484,7 @@ fn one_version_number_everywhere() {
 #[test]
 fn only_the_log_the_local_object_store_and_secrets_are_synced() {
     const SYNCING: [&str; 3] =
-        ["alluvium/src/ctl/secrets/mod.rs", "logstore/src/disk/local.rs", "storage/src/object/durable_local.rs"];
+        ["control/ctl/src/secrets/mod.rs", "logstore/src/disk/local.rs", "storage/src/object/durable_local.rs"];
     let calls = ["sync_all", "sync_data", "fsync(", "fdatasync(", "syncfs("];
     let sources = texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
     let syncing = sources.filter(|(_, text)| calls.iter().any(|call| text.contains(call))).map(|(path, _)| path);

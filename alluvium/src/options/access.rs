@@ -2,17 +2,16 @@
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use alluvium_cluster::Node;
+use alluvium_frontend::ClientAccess;
+use alluvium_frontend::audit_log::{AuditFiles, OnFailure};
+use alluvium_process::{CommandError, reload, size};
 use alluvium_session::AccessFile;
 use alluvium_wire::{LoginLimit, RulesFile};
-use clap::Args;
-use tokio::sync::watch;
+use clap::{Args, ValueEnum};
 
-use super::certificates::{Certificate, TlsArguments};
-use super::{reload, size};
-use crate::process::audit_log::{AuditFiles, OnFailure};
+use super::certificates::TlsArguments;
 
 /// The options.
 #[derive(Args)]
@@ -48,53 +47,33 @@ pub struct AccessArguments {
 
     /// Treatment of logins and DDL while the audit log cannot be written.
     #[arg(long, env = "ALLUVIUM_AUDIT_FAILURE", value_enum, default_value = "refuse")]
-    audit_failure: OnFailure,
-
-    #[arg(skip)]
-    opened: OnceLock<Result<Access, String>>,
+    audit_failure: AuditFailure,
 }
 
-/// The state that all front ends of a process share.
-pub struct Access {
-    pub tls: Option<Certificate>,
-    pub rules: Option<Arc<RulesFile>>,
-    pub login_limit: Option<Arc<LoginLimit>>,
-    pub audit: Option<Arc<AuditFiles>>,
-}
-
-impl Access {
-    /// Keeps the fingerprint of the certificate in a node's record, where the console's editor finds it.
-    pub fn publish_certificate(&self, record: &watch::Sender<Node>) {
-        let (Some(mut tls), record) = (self.tls.clone(), record.clone()) else { return };
-        let publish = move |tls: &mut Certificate| {
-            let fingerprint = tls.borrow_and_update().fingerprint().to_owned();
-            record.send_modify(|node| node.certificate = Some(fingerprint));
-        };
-        publish(&mut tls);
-        tokio::spawn(async move {
-            while tls.changed().await.is_ok() {
-                publish(&mut tls);
-            }
-        });
-    }
+/// The values of `--audit-failure`.
+#[derive(Clone, Copy, ValueEnum)]
+enum AuditFailure {
+    /// They fail with SQLSTATE 58030.
+    Refuse,
+    /// They succeed without a record.
+    Continue,
 }
 
 impl AccessArguments {
-    /// Loads the files at the first call, which must be within a tokio runtime, and follows them from then on.
-    pub fn opened(&self) -> Result<&Access, String> {
-        self.opened.get_or_init(|| self.open()).as_ref().map_err(String::clone)
-    }
-
-    fn open(&self) -> Result<Access, String> {
+    /// Loads the files, and follows them from then on. The call must be made within a tokio runtime.
+    pub fn open(&self) -> Result<ClientAccess, CommandError> {
         let rules = self.hba_file.as_ref().map(|path| {
-            let rules = Arc::new(RulesFile::open(path.clone()).map_err(|error| error.message().to_owned())?);
+            let rules = Arc::new(RulesFile::open(path.clone()).map_err(|error| CommandError::new(error.message()))?);
             let followed = rules.clone();
-            let load = move || followed.reload().map_err(|error| error.message().to_owned());
+            let load = move || followed.reload().map_err(|error| CommandError::new(error.message()));
             reload::follow("hba", vec![path.clone()], load).map(|()| rules)
         });
-        let audit =
-            self.audit_dir.as_ref().map(|path| AuditFiles::open(path, self.audit_file_size, self.audit_failure));
-        Ok(Access {
+        let on_failure = match self.audit_failure {
+            AuditFailure::Refuse => OnFailure::Refuse,
+            AuditFailure::Continue => OnFailure::Continue,
+        };
+        let audit = self.audit_dir.as_ref().map(|path| AuditFiles::open(path, self.audit_file_size, on_failure));
+        Ok(ClientAccess {
             tls: self.tls.load(self.tls_client_authority.clone(), self.tls_client_crl.clone())?,
             rules: rules.transpose()?,
             login_limit: NonZeroU32::new(self.max_failed_logins).map(|failures| Arc::new(LoginLimit::new(failures))),

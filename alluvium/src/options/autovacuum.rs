@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use alluvium_process::{CommandError, command_error, size};
 use alluvium_session::AutoAnalyzeSettings;
 use clap::Args;
-
-use crate::options::size;
 
 /// The conditions under which tables are analyzed.
 #[derive(Args)]
@@ -29,16 +28,16 @@ pub struct AutovacuumArguments {
 
 impl AutovacuumArguments {
     /// The settings, if they are within PostgreSQL's ranges.
-    pub fn settings(&self) -> Result<AutoAnalyzeSettings, String> {
+    pub fn settings(&self) -> Result<AutoAnalyzeSettings, CommandError> {
         let (threshold_rows, scale_factor) = (self.autovacuum_analyze_threshold, self.autovacuum_analyze_scale_factor);
         if i32::try_from(threshold_rows).is_err() {
-            return Err("--autovacuum-analyze-threshold must be at most 2147483647".to_owned());
+            return Err(command_error!("--autovacuum-analyze-threshold must be at most 2147483647"));
         }
         if !(0.0..=100.0).contains(&scale_factor) {
-            return Err("--autovacuum-analyze-scale-factor must be between 0 and 100".to_owned());
+            return Err(command_error!("--autovacuum-analyze-scale-factor must be between 0 and 100"));
         }
         let Ok(naptime_seconds @ 1..=2_147_483) = u32::try_from(self.autovacuum_naptime.as_secs()) else {
-            return Err("--autovacuum-naptime must be between 1s and 2147483s".to_owned());
+            return Err(command_error!("--autovacuum-naptime must be between 1s and 2147483s"));
         };
         Ok(AutoAnalyzeSettings { is_enabled: self.autovacuum == "on", threshold_rows, scale_factor, naptime_seconds })
     }

@@ -1,9 +1,8 @@
 //! Backpressure options: the lag limits of the tiers behind a compute.
 
 use alluvium_compute::BackpressureConfig;
+use alluvium_process::size;
 use clap::Args;
-
-use crate::options::size;
 
 /// Limits of backpressure.
 #[derive(Args)]

@@ -1,8 +1,11 @@
 //! Certificates from files, which are read again when they change.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use alluvium_admin::Certificate;
+use alluvium_process::reload::read;
+use alluvium_process::{CommandError, Context, reload};
 use alluvium_wire::{ClientAuthority, Tls};
 use clap::Args;
 use tokio::sync::watch;
@@ -19,14 +22,6 @@ pub struct TlsArguments {
     tls_key: Option<PathBuf>,
 }
 
-/// A certificate, and each one that replaces it.
-pub type Certificate = watch::Receiver<Arc<Tls>>;
-
-/// The bytes of a file that an option names.
-pub fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-}
-
 impl TlsArguments {
     /// The certificate, if there is one. `authority` and `revocations` are the files for client certificates. To be called once,
     /// within a tokio runtime.
@@ -34,7 +29,7 @@ impl TlsArguments {
         &self,
         authority: Option<PathBuf>,
         revocations: Option<PathBuf>,
-    ) -> Result<Option<Certificate>, String> {
+    ) -> Result<Option<Certificate>, CommandError> {
         let (Some(certificate), Some(key)) = (self.tls_certificate.clone(), self.tls_key.clone()) else {
             return Ok(None);
         };
@@ -46,10 +41,10 @@ impl TlsArguments {
             let clients = authority.as_deref().map(|certificates| ClientAuthority { certificates, revocations });
             let loaded = Tls::new(&read(&certificate)?, &read(&key)?, clients);
             let files = || format!("{} and {}", certificate.display(), key.display());
-            loaded.map(Arc::new).map_err(|error| format!("{}: {error}", files()))
+            loaded.map(Arc::new).with_context(files)
         };
         let (current, receiver) = watch::channel(load()?);
-        super::reload::follow("tls", paths, move || load().map(|next| drop(current.send_replace(next))))?;
+        reload::follow("tls", paths, move || load().map(|next| drop(current.send_replace(next))))?;
         Ok(Some(receiver))
     }
 }

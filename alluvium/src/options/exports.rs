@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use alluvium_process::{CommandError, Context, command_error};
 use clap::{ArgMatches, Args};
 
 /// The option.
@@ -17,8 +18,8 @@ const OWN_ID: &str = "export_dir";
 
 impl ExportArguments {
     /// The directory as an absolute path.
-    pub fn directory(&self) -> Result<Option<PathBuf>, String> {
-        self.export_dir.as_ref().map(std::path::absolute).transpose().map_err(|error| format!("--export-dir: {error}"))
+    pub fn directory(&self) -> Result<Option<PathBuf>, CommandError> {
+        self.export_dir.as_ref().map(std::path::absolute).transpose().context("--export-dir")
     }
 }
 
@@ -39,15 +40,17 @@ fn paths(matches: &ArgMatches, id: &str) -> Vec<PathBuf> {
 
 /// Refuses an export directory that holds the program or a path of another option, or lies within one. `matches` are those of
 /// any subcommand, so that an option which is added later is covered too.
-pub fn check_apart(matches: &ArgMatches) -> Result<(), String> {
+pub fn check_apart(matches: &ArgMatches) -> Result<(), CommandError> {
     let Some(given) = paths(matches, OWN_ID).pop() else { return Ok(()) };
     let exports = given.canonicalize().ok().filter(|path| path.is_dir());
-    let exports = exports.ok_or_else(|| format!("--export-dir: {} is not a directory", given.display()))?;
+    let exports = exports.with_context(|| format!("--export-dir: {} is not a directory", given.display()))?;
     let ids = matches.ids().map(clap::Id::as_str).filter(|id| *id != OWN_ID);
     let others = ids.flat_map(|id| paths(matches, id)).chain(std::env::current_exe());
     match others.filter_map(|path| resolved(&path)).find(|path| path.starts_with(&exports) || exports.starts_with(path))
     {
-        Some(path) => Err(format!("--export-dir must be apart from {}, which SQL could overwrite", path.display())),
+        Some(path) => {
+            Err(command_error!("--export-dir must be apart from {}, which SQL could overwrite", path.display()))
+        }
         None => Ok(()),
     }
 }

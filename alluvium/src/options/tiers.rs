@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_compute::{MemoryScale, TierConfig};
+use alluvium_frontend::disk_cache::LocalDisk;
 use alluvium_pagecache::client::CacheClient;
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::encrypted::EncryptedClient;
 use alluvium_pagecache::grpc::GrpcCacheClient;
 use alluvium_pagecache::pool::CachePool;
+use alluvium_process::cluster::Cluster;
+use alluvium_process::disk::free_bytes;
+use alluvium_process::{CommandError, command_error, shell, size};
 use alluvium_storage::encryption::MasterKeys;
 use clap::Args;
 
-use crate::options::remote::Cluster;
-use crate::options::size;
 use crate::options::zone::ZoneArguments;
-use crate::process::disk_cache::{LocalDisk, free_bytes};
-use crate::process::shell;
 
 /// Default of `--disk-cache`, as a multiple of `--memory`. Its index takes about 1 % of its size in memory.
 const DISK_CACHE_TIMES: u64 = 8;
@@ -56,19 +56,20 @@ pub struct TierArguments {
 
 impl TierArguments {
     /// The least memory of a compute that starts with `memory_bytes`, if its size follows the load.
-    pub fn min_memory_bytes(&self, memory_bytes: u64) -> Result<Option<u64>, String> {
+    pub fn min_memory_bytes(&self, memory_bytes: u64) -> Result<Option<u64>, CommandError> {
         match self.min_memory {
-            Some(least) if !(MIN_COMPUTE_BYTES..=memory_bytes).contains(&least) => {
-                Err(format!("--min-memory must be at least {} MiB, and at most --memory", MIN_COMPUTE_BYTES >> 20))
-            }
+            Some(least) if !(MIN_COMPUTE_BYTES..=memory_bytes).contains(&least) => Err(command_error!(
+                "--min-memory must be at least {} MiB, and at most --memory",
+                MIN_COMPUTE_BYTES >> 20
+            )),
             least => Ok(least),
         }
     }
 
     /// The largest memory of a compute that starts with `memory_bytes`.
-    pub fn max_memory_bytes(&self, memory_bytes: u64) -> Result<u64, String> {
+    pub fn max_memory_bytes(&self, memory_bytes: u64) -> Result<u64, CommandError> {
         let most = self.max_memory.unwrap_or(memory_bytes.saturating_mul(MAX_MEMORY_TIMES));
-        if most < memory_bytes { Err("--max-memory must not be less than --memory".to_owned()) } else { Ok(most) }
+        if most < memory_bytes { Err(command_error!("--max-memory must not be less than --memory")) } else { Ok(most) }
     }
 
     /// The settings of a compute with `memory_bytes`, whose disk cache is in `directory`. Starts the task that follows the cache nodes.
@@ -79,14 +80,14 @@ impl TierArguments {
         cluster: &Cluster,
         nodes: MemoryDirectory,
         masters: Option<MasterKeys>,
-    ) -> Result<TierConfig, String> {
+    ) -> Result<TierConfig, CommandError> {
         let disk = Arc::new(LocalDisk::new(directory));
         let fitting =
             || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
         let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
         let (secret, key) = (cluster.secret.clone(), masters.map(|masters| masters.first()));
         let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
-            let endpoint = shell::endpoint(address, "a cache node")?;
+            let endpoint = shell::endpoint(address, "a cache node").map_err(|error| error.to_string())?;
             let node = Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret));
             Ok(match key.clone() {
                 Some(key) => Arc::new(EncryptedClient::new(node, key)),

@@ -1,5 +1,6 @@
 //! The option `--zone`.
 
+use alluvium_process::{CommandError, command_error};
 use clap::Args;
 
 const MAX_NAME_BYTES: usize = 63;
@@ -21,16 +22,16 @@ impl ZoneArguments {
 }
 
 /// An empty name is none: Kubernetes gives that for a label that a pod lacks.
-fn check_zone(text: &str) -> Result<String, String> {
+fn check_zone(text: &str) -> Result<String, CommandError> {
     if text.is_empty() { Ok(String::new()) } else { check_name(text) }
 }
 
 /// Checks the name of a zone or a cache node.
-pub fn check_name(text: &str) -> Result<String, String> {
+pub fn check_name(text: &str) -> Result<String, CommandError> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     match is_plain && (1..=MAX_NAME_BYTES).contains(&text.len()) {
         true => Ok(text.to_owned()),
-        false => Err(format!(
+        false => Err(command_error!(
             "a zone or node name must have 1 to {MAX_NAME_BYTES} letters, digits, hyphens, \
             underscores and dots"
         )),

@@ -4,22 +4,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_admin::AdminServer;
+use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
+use alluvium_options::remote::ClusterArguments;
 use alluvium_pagecache::agent::CacheAgent;
 use alluvium_pagecache::node::CacheNode;
+use alluvium_process::{CommandError, command_error, say, shell, size, tokens};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use clap::Args;
 use tokio::time::timeout;
 use tonic::transport::Server;
 
-use crate::admin;
-use crate::admin::status::Tiers;
-use crate::options::remote::ClusterArguments;
-use crate::options::size;
 use crate::options::zone::{ZoneArguments, check_name};
-use crate::process::server_log::say;
-use crate::process::shell;
 
 /// Time that a node which stops tries to withdraw its record. Otherwise it counts as gone after two seconds.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -59,21 +57,21 @@ pub struct CacheArguments {
 }
 
 /// Runs until Ctrl-C or SIGTERM.
-pub fn run(arguments: CacheArguments) -> Result<(), String> {
+pub fn run(arguments: CacheArguments) -> Result<(), CommandError> {
     shell::run(16, serve(arguments))
 }
 
-async fn serve(arguments: CacheArguments) -> Result<(), String> {
+async fn serve(arguments: CacheArguments) -> Result<(), CommandError> {
     let (memory_bytes, max_memory_bytes) = (arguments.memory, arguments.max_memory.unwrap_or(arguments.memory));
     if max_memory_bytes < memory_bytes {
-        return Err("--max-memory must not be less than --memory".to_owned());
+        return Err(command_error!("--max-memory must not be less than --memory"));
     }
-    let metrics = alluvium_control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| shell::reachable(address));
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
-    cluster.renew_certificates()?;
+    arguments.cluster.renew_certificates(&cluster)?;
     let log = cluster.log()?;
 
     let node = Arc::new(CacheNode::new(memory_bytes));
@@ -81,14 +79,15 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     let serving = serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret));
     let mut serving = tokio::spawn(serving);
     let name = arguments.id.unwrap_or_else(|| address.clone());
-    crate::options::tokens::report(log.clone(), "cache", name.clone(), cluster.secret.clone());
+    tokens::report(log.clone(), "cache", name.clone(), cluster.secret.clone());
     let zone = arguments.zone.name().to_owned();
     let record = CacheRecord { address: address.clone(), zone, memory_bytes, max_memory_bytes, used_bytes: 0 };
     let directory = MemoryDirectory::new(log.clone(), log.clone());
     let agent = CacheAgent { directory: directory.clone(), name: name.clone(), record, node };
-    let access = admin::tier_access(&cluster.secret, admin_address);
-    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
-    admin::serve(admin_port, metrics, Tiers::without_compute(log), access, axum::Router::new());
+    let access = alluvium_admin::tier_access(&cluster.secret, admin_address);
+    let admin_port = alluvium_admin::Port::of_tier(admin_listener, &cluster.secret);
+    let admin = AdminServer { port: admin_port, metrics, access, directory: None };
+    admin.serve(Arc::new(Tiers::without_compute(log)), axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium cache node {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    cache  {address}");
@@ -96,7 +95,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
 
     tokio::select! {
         signal = signals.next() => tracing::info!("received {signal}: shutting down"),
-        ended = &mut serving => return Err(format!("the cache service has stopped: {ended:?}")),
+        ended = &mut serving => return Err(command_error!("the cache service has stopped: {ended:?}")),
         () = agent.run() => {}
     }
     let _ = timeout(LEAVE_TIMEOUT, directory.deregister_cache_node(&name)).await;

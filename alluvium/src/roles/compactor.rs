@@ -4,19 +4,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_admin::AdminServer;
+use alluvium_admin::status::Tiers;
+use alluvium_options::remote::ClusterArguments;
+use alluvium_options::store::StoreArguments;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
 use alluvium_pageserver::compactors::{Discovery, Worker};
+use alluvium_process::{CommandError, command_error, say, shell, tokens};
 use alluvium_storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-use crate::admin;
-use crate::admin::status::Tiers;
-use crate::options::remote::ClusterArguments;
-use crate::options::store::StoreArguments;
-use crate::process::server_log::say;
-use crate::process::shell;
 
 /// Maximum memory of one compaction job, including uploads in flight.
 const JOB_MEMORY_BYTES: u64 = 64 << 20;
@@ -27,16 +25,16 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 pub async fn serve(
     id: Option<String>,
     admin_listen: SocketAddr,
-    cluster: ClusterArguments,
+    options: ClusterArguments,
     store: StoreArguments,
     memory: u64,
-) -> Result<(), String> {
-    let metrics = alluvium_control::metrics::install()?;
+) -> Result<(), CommandError> {
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
     let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
-    let cluster = cluster.cluster()?;
-    cluster.renew_certificates()?;
-    let access = admin::tier_access(&cluster.secret, admin_address);
-    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
+    let cluster = options.cluster()?;
+    options.renew_certificates(&cluster)?;
+    let access = alluvium_admin::tier_access(&cluster.secret, admin_address);
+    let admin_port = alluvium_admin::Port::of_tier(admin_listener, &cluster.secret);
     let log = cluster.log()?;
     let encryption = store.s3.encryption.clone();
     let store = store.open().await?;
@@ -45,13 +43,13 @@ pub async fn serve(
     #[expect(clippy::disallowed_methods, reason = "names this process among its like")]
     let name = id.unwrap_or_else(|| format!("compactor-{:08x}", rand::random::<u32>()));
     if name.is_empty() || name.len() > MAX_TEXT_BYTES {
-        return Err(format!("--id must have 1 to {MAX_TEXT_BYTES} bytes"));
+        return Err(command_error!("--id must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
-    crate::options::tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
+    tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
     encryption.publish(log.clone(), log.clone(), "compactor", &name)?;
     let directory = Directory::new(log.clone());
     wait_for_servers(&directory, &store).await?;
-    let servers = Discovery::new(directory, move |address| cluster.jobs(address));
+    let servers = Discovery::new(directory, move |address| cluster.jobs(address).map_err(|error| error.to_string()));
     let looking = tokio::spawn(servers.clone().keep_looking());
     let (worker, (stop, stopped)) = (Arc::new(Worker::new(name.clone(), store)), watch::channel(false));
     let mut running = JoinSet::new();
@@ -60,7 +58,8 @@ pub async fn serve(
         running.spawn(worker.clone().run(slot, servers.clone(), stopped.clone()));
     }
     let tiers = Tiers::without_compute(log);
-    admin::serve(admin_port, metrics, tiers, access, axum::Router::new());
+    let admin = AdminServer { port: admin_port, metrics, access, directory: None };
+    admin.serve(Arc::new(tiers), axum::Router::new());
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium compactor {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    name   {name}");
@@ -69,7 +68,7 @@ pub async fn serve(
 
     tokio::select! {
         signal = signals.next() => tracing::info!("received {signal}: shutting down"),
-        ended = running.join_next() => return Err(format!("a compaction worker has stopped: {ended:?}")),
+        ended = running.join_next() => return Err(command_error!("a compaction worker has stopped: {ended:?}")),
     }
     stop.send_replace(true);
     // Whatever is left undone, the page servers do themselves.
@@ -80,12 +79,12 @@ pub async fn serve(
 }
 
 /// Waits until page servers have joined, and checks that their object store is ours.
-async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<(), String> {
+async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<(), CommandError> {
     loop {
         match directory.is_store(store).await {
             Ok(true) => return Ok(()),
             Ok(false) => tracing::info!("waiting for a page server to initialize the database"),
-            Err(error @ DirectoryError::Mismatch(_)) => return Err(error.to_string()),
+            Err(error @ DirectoryError::Mismatch(_)) => return Err(error.into()),
             Err(error) => tracing::warn!(%error, "waiting for the log service and the object store"),
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -5,15 +5,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_admin::status::{Served, Tiers};
+use alluvium_admin::{AdminServer, Observatory, readiness};
 use alluvium_cluster::health::processes;
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_cluster::{InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
+use alluvium_frontend::resizer::Resizer;
+use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost, fragments, run_node};
 use alluvium_logstore::liveness::attachments::MAX_ADDRESS_BYTES;
+use alluvium_node::JoinedTimeline;
+use alluvium_options::encryption::check_if_reachable;
+use alluvium_options::remote::ClusterArguments;
+use alluvium_options::store::{S3Arguments, probe_key};
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
+use alluvium_process::directory::DataDirectory;
+use alluvium_process::shell::CLUSTER;
+use alluvium_process::{CommandError, command_error, load, say, shell, size, tokens};
 use alluvium_storage::object::ObjectStore;
 use alluvium_wire::Authentication;
 use clap::Args;
@@ -21,23 +32,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::admin;
-use crate::admin::readiness;
-use crate::admin::status::{Served, Tiers};
-use crate::frontend::branches::BranchSettings;
-use crate::frontend::host::{Port, PostgresHost};
-use crate::frontend::{FrontArguments, fragments};
 use crate::options::backpressure::BackpressureArguments;
-use crate::options::encryption::check_if_reachable;
-use crate::options::remote::ClusterArguments;
-use crate::options::size;
-use crate::options::store::{S3Arguments, probe_key};
+use crate::options::front::FrontArguments;
 use crate::options::tiers::TierArguments;
-use crate::process::directory::DataDirectory;
-use crate::process::resizer::Resizer;
-use crate::process::server_log::say;
-use crate::process::shell::CLUSTER;
-use crate::process::{load, shell};
 
 /// Settings of `alluvium compute`.
 #[derive(Args)]
@@ -131,7 +128,7 @@ pub struct ComputeArguments {
 
     /// Memory for caches and statements, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 1GiB without one.
-    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse)]
+    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = alluvium_process::memory::parse)]
     memory: u64,
 
     #[command(flatten)]
@@ -158,30 +155,31 @@ const LEAST_SILENCE: Duration = Duration::from_millis(50);
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs until Ctrl-C or SIGTERM.
-pub fn run(arguments: ComputeArguments) -> Result<(), String> {
+pub fn run(arguments: ComputeArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, MIN_COMPUTE_BYTES)?;
-    crate::process::memory::limit_statements(arguments.memory);
+    alluvium_process::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
     // The log refuses a longer address, and would then never announce this primary's end.
     let longest_bytes = MAX_ADDRESS_BYTES - ":65535".len();
     if arguments.advertise_host.as_ref().is_some_and(|host| host.len() > longest_bytes) {
-        return Err(format!("--advertise-host must have at most {longest_bytes} bytes"));
+        return Err(command_error!("--advertise-host must have at most {longest_bytes} bytes"));
     }
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     shell::run(arguments.front.blocking_threads(), serve(arguments))
 }
 
-async fn serve(arguments: ComputeArguments) -> Result<(), String> {
+async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let least_bytes = arguments.tiers.min_memory_bytes(arguments.memory)?;
     let masters = arguments.s3.encryption.masters()?;
-    let metrics = alluvium_control::metrics::install()?;
-    arguments.front.access.opened()?;
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    // Also on loopback: a proxy on this machine would make every client a superuser.
+    let settings = arguments.front.open(Authentication::ScramSha256)?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;
     let roles = arguments.roles();
     let remote = arguments.cluster.cluster()?;
-    remote.renew_certificates()?;
+    arguments.cluster.renew_certificates(&remote)?;
     let log = remote.log_of_writer(arguments.log_near.as_deref())?;
     let pages: Arc<dyn PageClient> = match &arguments.pages {
         Some(address) => Arc::new(remote.page_server(address)?),
@@ -189,10 +187,10 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     };
     let mut stop = shell::Signals::noted()?;
     // Some of it is headroom for sessions.
-    let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
+    let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| command_error!("--memory is too large"))?;
     let temporary = directory.emptied("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
-    crate::options::tokens::report(log.clone(), processes::COMPUTE, name.clone(), remote.secret.clone());
+    tokens::report(log.clone(), processes::COMPUTE, name.clone(), remote.secret.clone());
     arguments.s3.encryption.publish(log.clone(), log.clone(), processes::COMPUTE, &name)?;
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let silence_limit = arguments.log_silence.max(LEAST_SILENCE);
@@ -231,92 +229,102 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         None => None,
     };
     let clients = Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() };
-    let front = Arc::new(arguments.front);
     let branches = BranchSettings {
-        front: front.clone(),
-        clients: clients.clone(),
-        objects: objects.clone(),
-        secret: remote.secret.clone(),
         compute: compute.clone(),
         process_memory_bytes: arguments.memory,
         temporary: directory.emptied("branches")?,
     };
-    let host = PostgresHost {
-        arguments: front,
-        branches: Some(branches),
-        port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
-        // Also on loopback: a proxy on this machine would make every client a superuser.
-        authentication: Authentication::ScramSha256,
-        clients: clients.clone(),
-        objects,
-        secret: remote.secret.clone(),
-        peer_address: record.peer_address.clone(),
-        temporary,
-        operator_memory_bytes: arguments.memory / 4,
-    };
-    let (takeover_after, drain_timeout) = (arguments.takeover_after, arguments.drain_timeout);
-    let config = NodeConfig { compute, roles, takeover_after, drain_timeout, owns_process: true };
-    let node = ComputeNode { host, clients, config, record: watch::Sender::new(record), served };
-    node.host.arguments.access.opened()?.publish_certificate(&node.record);
-    let access = admin::tier_access(&remote.secret, admin_address);
-    let admin_port = admin::Port::of_tier(admin_listener, &remote.secret);
-    let api = admin::api(CLUSTER, (log.clone(), log.clone()), pages.clone(), access.clone());
-    let tiers = Tiers { served: node.served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
-    let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
-    let routes = routes.merge(crate::admin::node_api::router(remote.secret.clone(), access.clone()));
-    let (name, computes) = (node.config.compute.name.clone(), api.computes.clone());
+    let peer_address = record.peer_address.clone();
+    let record = watch::Sender::new(record);
+    settings.access.publish_certificate(&record);
+    let observatory = Observatory::new();
+    let access = alluvium_admin::tier_access(&remote.secret, admin_address);
+    let admin_port = alluvium_admin::Port::of_tier(admin_listener, &remote.secret);
+    let api = alluvium_admin::api(CLUSTER, log.clone(), log.clone(), pages.clone(), access.clone());
+    let tiers = Tiers { served: served.subscribe(), pages: Some(pages), page_problems: None, computes: None };
+    let routes = readiness::of_compute(record.subscribe(), served.subscribe(), api.computes.clone());
+    let routes =
+        routes.merge(alluvium_admin::node_api::router(observatory.clone(), remote.secret.clone(), access.clone()));
+    let (name, computes) = (compute.name.clone(), api.computes.clone());
     tokio::spawn(alluvium_failover::takeovers::record(
         name,
-        node.record.subscribe(),
-        node.served.subscribe(),
+        record.subscribe(),
+        served.subscribe(),
         computes,
         log.clone(),
-        node.config.compute.clock.clone(),
+        compute.clock.clone(),
     ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
-    admin::serve(admin_port, metrics, tiers, access, routes.merge(alluvium_control::admin::router(api)));
-    tokio::select! {
-        checked = async {
-            remote.wait_for_log(&log).await;
-            crate::frontend::timeline::join(&*log).await;
-            arguments.s3.encryption.check_against_log(&log).await
-        } => checked?,
+    let admin = AdminServer { port: admin_port, metrics, access, directory: Some(arguments.temp_dir) };
+    admin.serve(Arc::new(tiers), routes.merge(alluvium_control::admin::router(api)));
+    let joining = async {
+        remote.wait_for_log(&log).await;
+        let timeline = JoinedTimeline::join(&*log).await;
+        arguments.s3.encryption.check_against_log(&log).await.map(|()| timeline)
+    };
+    let timeline = tokio::select! {
+        joined = joining => joined?,
         _ = stop.wait_for(Option::is_some) => return Ok(()),
-    }
+    };
     // Copies of columns in another database's store would answer queries with that one's rows.
-    if let Some(objects) = &node.host.objects {
+    if let Some(objects) = &objects {
         let directory = Directory::new(log.clone());
         let is_own = timeout(STORE_ANSWERS_WITHIN, directory.is_store(objects));
-        if let (_, Ok(Err(DirectoryError::Mismatch(reason)))) | (Err(reason), _) =
-            tokio::join!(check_if_reachable(objects), is_own)
-        {
-            return Err(reason);
+        match tokio::join!(check_if_reachable(objects), is_own) {
+            (_, Ok(Err(DirectoryError::Mismatch(reason)))) => return Err(CommandError::new(reason)),
+            (key_check, _) => key_check?,
         }
     }
 
+    let operator_memory_bytes = arguments.memory / 4;
     let resizer = Resizer {
         directory: sizes,
         metadata: log.clone(),
-        compute: node.config.compute.clone(),
+        compute: compute.clone(),
         least_bytes,
-        operator_memory_bytes: node.host.operator_memory_bytes,
-        record: node.record.clone(),
-        served: node.served.subscribe(),
+        operator_memory_bytes,
+        record: record.clone(),
+        served: served.subscribe(),
     };
     tokio::spawn(resizer.run());
-    tokio::spawn(load::tell(node.record.clone()));
-    tokio::spawn(banner(node.record.subscribe(), address, admin_address));
+    tokio::spawn(load::tell(record.clone()));
+    tokio::spawn(banner(record.subscribe(), address, admin_address));
+
+    let lineage = *timeline.lineage();
+    let process = ComputeProcess {
+        node: settings.node(clients.clone(), timeline),
+        settings,
+        objects,
+        secret: remote.secret.clone(),
+        observatory,
+    };
+    let host = PostgresHost {
+        process: Arc::new(process),
+        port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
+        peer_address,
+        temporary,
+        operator_memory_bytes,
+        branches: Some(branches),
+    };
+    let config = NodeConfig {
+        compute,
+        roles,
+        takeover_after: arguments.takeover_after,
+        drain_timeout: arguments.drain_timeout,
+        owns_process: true,
+    };
+    let node = ComputeNode { host, clients, config, record, served };
     let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
     tokio::select! {
-        outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
-        reason = alluvium_failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
+        outcome = run_node(node, Box::pin(stopped)) => outcome?,
+        reason = alluvium_failover::timeline::left(&*log, &lineage) => return Err(CommandError::new(reason)),
     }
     tracing::info!("compute node stopped");
     Ok(())
 }
 
 /// Opens the object store. That it is away keeps no compute from starting.
-fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, String> {
+fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, CommandError> {
     let objects = s3.open(url)?;
     if let Some(key) = probe_key(url) {
         let objects = objects.clone();

@@ -4,20 +4,19 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use alluvium_admin::AdminServer;
+use alluvium_admin::console::{ClusterTiers, Reach};
+use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
 use alluvium_control::admin::Admin;
 use alluvium_failover::{Clients, follow_main};
+use alluvium_options::archive::StoreOptions;
+use alluvium_options::backup::BackupArguments;
+use alluvium_options::remote::ClusterArguments;
+use alluvium_process::{CommandError, say, shell, tokens};
 use clap::Args;
 
-use crate::admin;
-use crate::admin::console::{ClusterTiers, Reach};
-use crate::admin::status::Tiers;
-use crate::options::archive::StoreOptions;
-use crate::options::backup::BackupArguments;
 use crate::options::certificates::TlsArguments;
-use crate::options::remote::ClusterArguments;
-use crate::process::server_log::say;
-use crate::process::shell;
 
 /// Settings of `alluvium control`.
 #[derive(Args)]
@@ -70,25 +69,25 @@ pub struct ControlArguments {
 }
 
 /// Runs until Ctrl-C or SIGTERM.
-pub fn run(arguments: ControlArguments) -> Result<(), String> {
+pub fn run(arguments: ControlArguments) -> Result<(), CommandError> {
     shell::run_with(1, 4, serve(arguments))
 }
 
-async fn serve(arguments: ControlArguments) -> Result<(), String> {
-    let metrics = alluvium_control::metrics::install()?;
-    let access = admin::read_tokens(&arguments.tokens)?;
+async fn serve(arguments: ControlArguments) -> Result<(), CommandError> {
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let access = alluvium_admin::read_tokens(&arguments.tokens)?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let mut stop = shell::Signals::noted()?;
     let remote = arguments.cluster.cluster()?;
-    remote.renew_certificates()?;
+    arguments.cluster.renew_certificates(&remote)?;
     let log = remote.log()?;
-    crate::options::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
+    tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
     arguments.stores.s3.encryption.publish(log.clone(), log.clone(), "control", &shell::own_name(address))?;
     let pages = Arc::new(remote.pages(log.clone()));
-    let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access.clone());
+    let api = alluvium_admin::api(&arguments.cluster_name, log.clone(), log.clone(), pages.clone(), access.clone());
     let stores = arguments.stores.open_without_waiting()?;
     if let Some(stores) = &stores {
-        crate::options::encryption::check_if_reachable(&stores.objects).await?;
+        alluvium_options::encryption::check_if_reachable(&stores.objects).await?;
     }
     let backups =
         arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
@@ -109,10 +108,11 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     };
     let (tiers, routes) = tiers.start(api, arguments.read_address);
     let (port, scheme) = match arguments.tls.load(None, None)? {
-        None => (admin::Port::Plain(listener), "http"),
-        Some(certificate) => (admin::Port::Public(listener, certificate), "https"),
+        None => (alluvium_admin::Port::Plain(listener), "http"),
+        Some(certificate) => (alluvium_admin::Port::Public(listener, certificate), "https"),
     };
-    admin::serve(port, metrics, tiers, access, routes);
+    let admin = AdminServer { port, metrics, access, directory: None };
+    admin.serve(Arc::new(tiers), routes);
     tokio::select! {
         () = remote.wait_for_log(&log) => {}
         _ = stop.wait_for(Option::is_some) => return Ok(()),

@@ -6,29 +6,25 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use alluvium_admin::log_node::LogNode;
+use alluvium_admin::{AdminServer, readiness};
 use alluvium_cluster::{log_keys, log_zones};
-use alluvium_control::status::{ClusterStatus, StatusSource};
+use alluvium_logstore::LogStoreConfig;
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use alluvium_logstore::stream::{Credentials, NodeKeys};
-use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_options::archive;
+use alluvium_options::archive::ArchiveArguments;
+use alluvium_options::encryption::{EncryptionArguments, has_log};
+use alluvium_options::log::{ClusterOptions, parse_peers};
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
+use alluvium_process::directory::DataDirectory;
+use alluvium_process::{CommandError, Context, command_error, say, shell, size, tokens};
 use alluvium_transport::listener::{Incoming, serve_calls};
 use alluvium_transport::secret::Secret;
-use async_trait::async_trait;
 use clap::Args;
 use tokio::time::timeout;
-
-use crate::admin;
-use crate::admin::readiness;
-use crate::options::archive::ArchiveArguments;
-use crate::options::encryption::{EncryptionArguments, has_log};
-use crate::options::log::{ClusterOptions, parse_peers};
-use crate::options::{archive, size};
-use crate::process::directory::DataDirectory;
-use crate::process::server_log::say;
-use crate::process::shell;
 
 /// Settings of `alluvium logstore`.
 #[derive(Args)]
@@ -85,13 +81,13 @@ const PEERS_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const LEADER_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
-pub fn run(arguments: LogstoreArguments) -> Result<(), String> {
+pub fn run(arguments: LogstoreArguments) -> Result<(), CommandError> {
     // They only carry messages: the node has threads of its own.
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4));
     shell::run_with(workers, 64, serve(arguments))
 }
 
-async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
+async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
     let LogstoreArguments {
         node_id,
         cluster,
@@ -105,9 +101,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         archive,
         zone,
     } = arguments;
-    let own = peers.get(&node_id).cloned().ok_or_else(|| format!("--peers does not name node {node_id}"))?;
+    let own = peers.get(&node_id).cloned().with_context(|| format!("--peers does not name node {node_id}"))?;
     if segment_size < LEAST_SEGMENT_BYTES {
-        return Err(format!("--segment-size must be at least {} MiB", LEAST_SEGMENT_BYTES >> 20));
+        return Err(command_error!("--segment-size must be at least {} MiB", LEAST_SEGMENT_BYTES >> 20));
     }
     let addresses: Vec<_> = peers.values().cloned().chain(listen.map(|listen| listen.to_string())).collect();
     let token = cluster.secret.read(&addresses)?;
@@ -120,7 +116,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
             "without --store WAL is not archived: the database does not survive the loss of the log nodes' disks"
         );
     }
-    let metrics = alluvium_control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
     let listen = match listen {
         Some(listen) => listen,
         None => resolve(&own)?,
@@ -155,11 +151,11 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     };
     let nodes = peers.len();
     let all = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
-    let leader = RemoteLog::open(all).map(Arc::new).map_err(|error| format!("--peers: {error}"))?;
-    crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
+    let leader = RemoteLog::open(all).map(Arc::new).context("--peers")?;
+    tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
     encryption.publish(leader.clone(), leader.clone(), "log", &node_id.to_string())?;
-    let access = admin::tier_access(&token, admin_address);
-    let admin_port = admin::Port::of_tier(admin_listener, &token);
+    let access = alluvium_admin::tier_access(&token, admin_address);
+    let admin_port = alluvium_admin::Port::of_tier(admin_listener, &token);
     let keys = ring.zip(encryption.masters()?).map(|(ring, masters)| NodeKeys { ring, masters });
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id, keys: keys.clone() };
     let config = MemberConfig {
@@ -170,8 +166,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         clock: Some(steady_clock()),
         archive: archive.as_ref().map(|archive| archive.store().clone()),
     };
-    let member = tokio::task::block_in_place(|| LogMember::start(config))
-        .map_err(|error| format!("cannot open the WAL: {error}"))?;
+    let member = tokio::task::block_in_place(|| LogMember::start(config)).context("cannot open the WAL")?;
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
@@ -181,7 +176,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     }
     tokio::spawn(log_zones::keep_published(node_id, zone.name().to_owned(), member.store().clone(), leader));
     let routes = readiness::of_log_node(member.store().clone(), credentials);
-    admin::serve(admin_port, metrics, LogNode { store: member.store().clone() }, access, routes);
+    let admin = AdminServer { port: admin_port, metrics, access, directory: Some(data_dir) };
+    admin.serve(Arc::new(LogNode { store: member.store().clone() }), routes);
     let mut signals = shell::Signals::listen()?;
     let others =
         if nodes > 1 { format!(" It serves once a majority of the {nodes} nodes is running.") } else { String::new() };
@@ -196,11 +192,11 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
             Ok(())
         }
         reason = archive::start(member.store(), archive) => Err(reason),
-        reason = member.ended() => Err(format!("stopping the log node: {reason}")),
+        reason = member.ended() => Err(command_error!("stopping the log node: {reason}")),
         served = serving => Err(match served {
-            Ok(Ok(())) => "the log node has stopped serving requests".to_owned(),
-            Ok(Err(error)) => format!("the log node cannot serve requests: {error}"),
-            Err(error) => format!("the log node's listener ended abnormally: {error}"),
+            Ok(Ok(())) => command_error!("the log node has stopped serving requests"),
+            Ok(Err(error)) => CommandError::caused("the log node cannot serve requests", error),
+            Err(error) => CommandError::caused("the log node's listener ended abnormally", error),
         }),
     };
     tokio::task::block_in_place(|| member.shutdown());
@@ -213,7 +209,7 @@ async fn check_key_against_peers(
     encryption: &EncryptionArguments,
     token: &Secret,
     others: Vec<String>,
-) -> Result<(), String> {
+) -> Result<(), CommandError> {
     let observer = &Operator::new(String::new(), token.clone(), others.clone());
     let ask = |address| async move { timeout(PEERS_ANSWER_WITHIN, observer.knows_leader(address)).await };
     let answers = futures::future::join_all(others.iter().map(String::as_str).map(ask)).await;
@@ -221,7 +217,7 @@ async fn check_key_against_peers(
         return Ok(());
     }
     let log = RemoteLog::open(RemoteConfig { secret: token.clone(), ..RemoteConfig::new(others) });
-    let log = log.map_err(|error| format!("--peers: {error}"))?;
+    let log = log.context("--peers")?;
     timeout(LEADER_ANSWERS_WITHIN, encryption.check_against_log(&log)).await.unwrap_or(Ok(()))
 }
 
@@ -233,29 +229,6 @@ fn steady_clock() -> fn() -> u64 {
     || CLOCK.now().to_unix_us()
 }
 
-/// The status source of a log node. It reports no branch.
-struct LogNode {
-    store: Arc<LogStore>,
-}
-
-#[async_trait]
-impl StatusSource for LogNode {
-    async fn status(&self) -> ClusterStatus {
-        let reasons = match self.store.view().await {
-            Ok(view) if view.disk_is_full => vec!["the disk of this log node is full".to_owned()],
-            Ok(view) if view.leader.is_none() => vec!["no leader of the log cluster is known".to_owned()],
-            Ok(_) => Vec::new(),
-            Err(error) => vec![error.to_string()],
-        };
-        ClusterStatus {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            healthy: reasons.is_empty(),
-            reasons,
-            ..ClusterStatus::default()
-        }
-    }
-}
-
 async fn serve_grpc(incoming: Incoming, services: tonic::service::Routes) -> Result<(), tonic::transport::Error> {
     let server = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
@@ -265,7 +238,7 @@ async fn serve_grpc(incoming: Incoming, services: tonic::service::Routes) -> Res
     serve_calls(server, services, incoming).await
 }
 
-fn resolve(address: &str) -> Result<SocketAddr, String> {
-    let mut found = address.to_socket_addrs().map_err(|error| format!("cannot resolve {address}: {error}"))?;
-    found.next().ok_or_else(|| format!("cannot resolve {address}; set --listen"))
+fn resolve(address: &str) -> Result<SocketAddr, CommandError> {
+    let mut found = address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
+    found.next().with_context(|| format!("cannot resolve {address}; set --listen"))
 }

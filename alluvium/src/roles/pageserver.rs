@@ -5,8 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_admin::AdminServer;
+use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
 use alluvium_cluster::health::processes;
+use alluvium_options::backup::BackupS3Arguments;
+use alluvium_options::remote::ClusterArguments;
+use alluvium_options::store::StoreArguments;
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
@@ -15,6 +20,8 @@ use alluvium_pageserver::cluster::record::{Identity, MAIN_BRANCH, MAX_TEXT_BYTES
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::damage::LayerCopies;
 use alluvium_pageserver::{PageHost, PageServerConfig};
+use alluvium_process::directory::DataDirectory;
+use alluvium_process::{CommandError, command_error, say, shell, size, tokens};
 use alluvium_storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use clap::{Args, ValueEnum};
@@ -22,16 +29,7 @@ use tokio::sync::watch;
 use tonic::transport::Server;
 use uuid::Uuid;
 
-use crate::admin;
-use crate::admin::status::Tiers;
-use crate::options::backup::BackupS3Arguments;
-use crate::options::remote::ClusterArguments;
-use crate::options::size;
-use crate::options::store::StoreArguments;
 use crate::options::zone::ZoneArguments;
-use crate::process::directory::DataDirectory;
-use crate::process::server_log::say;
-use crate::process::shell;
 use crate::roles::compactor;
 
 /// Settings of `alluvium pageserver`.
@@ -113,7 +111,7 @@ pub struct PageServerArguments {
 
     /// Memory for buffers and caches, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 512MiB without one.
-    #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse_for_pages)]
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = alluvium_process::memory::parse_for_pages)]
     memory: u64,
 }
 
@@ -133,10 +131,10 @@ const LEAST_MEMORY_BYTES: u64 = 64 << 20;
 const LEAST_DORMANT_AFTER: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
-pub fn run(arguments: PageServerArguments) -> Result<(), String> {
+pub fn run(arguments: PageServerArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
     if arguments.dormant_after < LEAST_DORMANT_AFTER {
-        return Err(format!("--dormant-after must be at least {}s", LEAST_DORMANT_AFTER.as_secs()));
+        return Err(command_error!("--dormant-after must be at least {}s", LEAST_DORMANT_AFTER.as_secs()));
     }
     match arguments.role {
         Role::Pages => shell::run(64, serve(arguments)),
@@ -147,19 +145,19 @@ pub fn run(arguments: PageServerArguments) -> Result<(), String> {
     }
 }
 
-async fn serve(arguments: PageServerArguments) -> Result<(), String> {
+async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
     if arguments.advertise.is_none() && arguments.listen.ip().is_unspecified() {
-        return Err(format!(
+        return Err(command_error!(
             "--listen {} is a wildcard address: set --advertise to the address at which computes reach this server",
             arguments.listen
         ));
     }
-    let metrics = alluvium_control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| address.to_string());
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
-    cluster.renew_certificates()?;
+    arguments.cluster.renew_certificates(&cluster)?;
     let log = cluster.log_of_page_server()?;
     let (store, store_check) = arguments.store.open_through_outage().await?;
     let directory = DataDirectory::open(&arguments.data_dir)?;
@@ -191,9 +189,9 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let identity =
         Identity { id: arguments.id.unwrap_or_else(|| address.clone()), address: address.clone(), incarnation };
     if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
-        return Err(format!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
+        return Err(command_error!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
-    crate::options::tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
+    tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
     arguments.store.s3.encryption.publish(log.clone(), log.clone(), processes::PAGES, &identity.id)?;
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
@@ -214,7 +212,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
             checked = encryption.check_against_log(&keys_of_log) => checked?,
             _ = stopped.wait_for(|stop| *stop) => return Ok(()),
         }
-        agent.run(layout, stopped).await.map_err(|error| error.to_string())
+        agent.run(layout, stopped).await.map_err(CommandError::from)
     });
     let own = pages.clone();
     let tiers = Tiers {
@@ -222,10 +220,12 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         page_problems: Some(Box::new(move || own.problems())),
         ..Tiers::without_compute(log.clone())
     };
-    let access = admin::tier_access(&cluster.secret, admin_address);
-    let admin_port = admin::Port::of_tier(admin_listener, &cluster.secret);
-    let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
-    admin::serve(admin_port, metrics, tiers, api.access.clone(), alluvium_control::admin::router(api));
+    let access = alluvium_admin::tier_access(&cluster.secret, admin_address);
+    let admin_port = alluvium_admin::Port::of_tier(admin_listener, &cluster.secret);
+    let api = alluvium_admin::api(shell::CLUSTER, log.clone(), log.clone(), Arc::new(cluster.pages(log)), access);
+    let admin =
+        AdminServer { port: admin_port, metrics, access: api.access.clone(), directory: Some(arguments.data_dir) };
+    admin.serve(Arc::new(tiers), alluvium_control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     say!("\n  Alluvium page server {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    pages  {address}");
@@ -233,16 +233,16 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
 
     tokio::select! {
         signal = signals.next() => tracing::info!("received {signal}: shutting down"),
-        ended = &mut serving => return Err(format!("the page server has stopped serving requests: {ended:?}")),
+        ended = &mut serving => return Err(command_error!("the page server has stopped serving requests: {ended:?}")),
         ended = &mut taking_part => return match ended {
             Ok(Err(reason)) => Err(reason),
-            _ => Err("the page server is shutting down: it unexpectedly stopped reporting to the cluster".to_owned()),
+            _ => Err(command_error!("the page server is shutting down: it unexpectedly stopped reporting to the cluster")),
         },
     }
     stop.send_replace(true);
     match taking_part.await {
         Ok(outcome) => outcome?,
-        Err(error) => return Err(format!("cannot deregister from the cluster: {error}")),
+        Err(error) => return Err(command_error!("cannot deregister from the cluster: {error}")),
     }
     // Computes keep their streams open as long as they live: these are cut off.
     serving.abort();

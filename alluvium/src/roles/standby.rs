@@ -5,33 +5,30 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_backup::region::{Follower, FollowerState};
+use alluvium_admin::standby::StandbyTiers;
+use alluvium_admin::status::{Served, Tiers};
+use alluvium_admin::{AdminServer, Observatory, readiness};
+use alluvium_backup::region::Follower;
 use alluvium_cluster::{Computes, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
-use alluvium_control::status::{self, Assignment, ClusterStatus, RegionalStandbyStatus, StatusSource};
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
-use alluvium_logstore::time::WallTime;
+use alluvium_frontend::{ComputeProcess, Port, PostgresHost, run_node};
+use alluvium_node::JoinedTimeline;
+use alluvium_options::backup::{BackupS3Arguments, open_backups};
+use alluvium_options::encryption::check_if_reachable;
+use alluvium_options::log::SecretOptions;
+use alluvium_options::store::S3Arguments;
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::config::WallClock;
+use alluvium_process::directory::DataDirectory;
+use alluvium_process::{CommandError, Context, command_error, say, shell, size};
 use alluvium_wire::Authentication;
-use async_trait::async_trait;
 use clap::Args;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::admin::status::{Served, Tiers};
-use crate::admin::{self, readiness};
-use crate::frontend::FrontArguments;
-use crate::frontend::host::{Port, PostgresHost};
-use crate::options::backup::{BackupS3Arguments, open_backups};
-use crate::options::encryption::check_if_reachable;
-use crate::options::log::SecretOptions;
-use crate::options::size;
-use crate::options::store::S3Arguments;
-use crate::process::directory::DataDirectory;
-use crate::process::server_log::say;
-use crate::process::shell;
+use crate::options::front::FrontArguments;
 
 /// The least memory of a compute and a page server together.
 const LEAST_MEMORY_BYTES: u64 = 128 << 20;
@@ -75,7 +72,7 @@ pub struct StandbyArguments {
 
     /// Memory for caches and statements, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 1GiB without one.
-    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse)]
+    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = alluvium_process::memory::parse)]
     memory: u64,
 
     /// Maximum memory, in addition to --memory, for the log that the backup's layers do not hold yet. When it is full, the standby
@@ -85,18 +82,18 @@ pub struct StandbyArguments {
 }
 
 /// Runs until Ctrl-C or SIGTERM, or until the lineage of the backups changes.
-pub fn run(arguments: StandbyArguments) -> Result<(), String> {
+pub fn run(arguments: StandbyArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
-    crate::process::memory::limit_statements(arguments.memory);
+    alluvium_process::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
     shell::run(arguments.front.blocking_threads(), serve(arguments))
 }
 
-async fn serve(arguments: StandbyArguments) -> Result<(), String> {
-    let metrics = alluvium_control::metrics::install()?;
+async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
+    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
     let backups = open_backups(&arguments.backup_s3.or(&arguments.s3), &arguments.from)?;
     check_if_reachable(backups.objects()).await?;
-    arguments.front.access.opened()?;
+    let settings = arguments.front.open(Authentication::ScramSha256)?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;
@@ -104,7 +101,7 @@ async fn serve(arguments: StandbyArguments) -> Result<(), String> {
     arguments.secret.renew(&secret)?;
     let mut stop = shell::Signals::noted()?;
 
-    let bytes = |bytes: u64| usize::try_from(bytes).map_err(|_| "a size of memory is too large".to_owned());
+    let bytes = |bytes: u64| usize::try_from(bytes).map_err(|_| command_error!("a size of memory is too large"));
     let buffer_bytes = bytes(arguments.replay_buffer)? / BUFFERS;
     let page_config = PageServerConfig {
         cache_dir: Some(directory.emptied("layers")?).filter(|_| arguments.cache > 0),
@@ -131,29 +128,18 @@ async fn serve(arguments: StandbyArguments) -> Result<(), String> {
         // It can hold no history in the first region.
         owns_process: false,
     };
-    let host = PostgresHost {
-        arguments: Arc::new(arguments.front),
-        port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
-        authentication: Authentication::ScramSha256,
-        clients: clients.clone(),
-        // Columnar copies and exports would be written there.
-        objects: None,
-        secret: secret.clone(),
-        peer_address: String::new(),
-        temporary,
-        operator_memory_bytes: arguments.memory / 4,
-        branches: None,
-    };
+
     let record = watch::Sender::new(Node::new(shell::reachable(address), NodeState::Starting));
     let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));
-    let node = ComputeNode { host, clients, config, record, served };
 
     let computes = Arc::new(Computes::new(log, metadata.clone(), WallClock::default()));
-    let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), computes);
-    let tiers = Tiers { served: node.served.subscribe(), pages: None, page_problems: None, computes: None };
-    let (port, access) = (admin::Port::of_tier(admin_listener, &secret), admin::tier_access(&secret, admin_address));
-    admin::serve(port, metrics, StandbyTiers { tiers, follower: follower.clone() }, access, routes);
-    tokio::spawn(banner(node.record.subscribe(), address, admin_address));
+    let routes = readiness::of_compute(record.subscribe(), served.subscribe(), computes);
+    let tiers = Tiers { served: served.subscribe(), pages: None, page_problems: None, computes: None };
+    let (port, access) =
+        (alluvium_admin::Port::of_tier(admin_listener, &secret), alluvium_admin::tier_access(&secret, admin_address));
+    let admin = AdminServer { port, metrics, access, directory: Some(arguments.temp_dir) };
+    admin.serve(Arc::new(StandbyTiers { tiers, follower: follower.clone() }), routes);
+    tokio::spawn(banner(record.subscribe(), address, admin_address));
 
     // A task of its own: the host blocks while it opens the catalog.
     let mut following = tokio::spawn({
@@ -165,50 +151,29 @@ async fn serve(arguments: StandbyArguments) -> Result<(), String> {
             () = follower.started() => {}
             _ = stop.wait_for(Option::is_some) => return Ok(()),
         }
-        crate::frontend::timeline::join(&*metadata).await;
-        node.run(async move { drop(stop.wait_for(Option::is_some).await) }).await.map_err(|error| error.to_string())
+        let timeline = JoinedTimeline::join(&*metadata).await;
+        let process = ComputeProcess {
+            node: settings.node(clients.clone(), timeline),
+            settings,
+            // Columnar copies and exports would be written there.
+            objects: None,
+            secret,
+            observatory: Observatory::new(),
+        };
+        let host = PostgresHost {
+            process: Arc::new(process),
+            port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
+            peer_address: String::new(),
+            temporary,
+            operator_memory_bytes: arguments.memory / 4,
+            branches: None,
+        };
+        let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
+        Ok(run_node(ComputeNode { host, clients, config, record, served }, Box::pin(stopped)).await?)
     };
     tokio::select! {
         outcome = serving => outcome,
-        ended = &mut following => Err(ended.unwrap_or_else(|error| format!("following the backups has failed: {error}"))),
-    }
-}
-
-/// The status of the replica, and the follower's.
-struct StandbyTiers {
-    tiers: Tiers,
-    follower: Arc<Follower>,
-}
-
-#[async_trait]
-impl StatusSource for StandbyTiers {
-    fn role(&self) -> (status::Role, Assignment) {
-        self.tiers.role()
-    }
-
-    fn lag_bytes(&self) -> u64 {
-        self.tiers.lag_bytes() + self.follower.status().replay_bytes
-    }
-
-    /// A problem of the follower leaves the process healthy: its reads go on, and a restart would only lose its caches.
-    async fn status(&self) -> ClusterStatus {
-        let (mut status, found) = (self.tiers.status().await, self.follower.status());
-        status.reasons.extend(found.problem);
-        if found.state == FollowerState::Starting && status.reasons.is_empty() {
-            status.reasons.push("no backup has been read yet".to_owned());
-        }
-        let time = |time: WallTime| {
-            jiff::Timestamp::from_microsecond(time.to_unix_us().cast_signed()).ok().map(|time| format!("{time:.3}"))
-        };
-        let regional_standby = Some(RegionalStandbyStatus {
-            state: found.state.name().to_owned(),
-            backup: found.backup,
-            recovery_time: found.recovery_time.and_then(time),
-            lag_seconds: found.lag.map(|lag| lag.as_secs_f64()),
-            lag_is_measured: found.is_lag_measured,
-            replay_bytes: found.replay_bytes,
-        });
-        ClusterStatus { regional_standby, ..status }
+        ended = &mut following => Err(CommandError::new(ended.context("following the backups has failed")?)),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Standard workloads for any server that speaks Postgres' protocol: they load their data, run, and check what is left.
 
+pub mod benchmark;
 pub mod ch;
 pub mod driver;
 pub mod latency;

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::misdated_commits::Guard;
-use crate::{Branch, Clients};
+use crate::{Branch, Clients, HostError};
 
 /// Interval at which running computes are compared with the directory.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,10 +41,10 @@ pub trait BranchHost: Send + Sync + 'static {
     type Server: Send + Sync + 'static;
 
     /// The settings of a compute that is about to start.
-    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String>;
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, HostError>;
 
     /// Opens the front end of a compute that has started.
-    fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Self::Server, String>;
+    fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Self::Server, HostError>;
 
     /// Ends the sessions of a front end, and refuses new ones.
     fn end_sessions(&self, server: &Self::Server);
@@ -252,9 +252,11 @@ impl<H: BranchHost> Shared<H> {
         let clock = config.clock.clone();
         let compute = Compute::start(config, branch.log.clone(), pages.clone()).await.map_err(unavailable)?;
         let server = match branch.is_closed().await {
-            Ok(false) => self.host.open(&compute, branch),
-            Ok(true) => Err("it has just been restored, or a switchover has stopped writes: connect again".to_owned()),
-            Err(error) => Err(error.to_string()),
+            Ok(false) => self.host.open(&compute, branch).map_err(unavailable),
+            Ok(true) => {
+                Err(unavailable("it has just been restored, or a switchover has stopped writes: connect again"))
+            }
+            Err(error) => Err(unavailable(error)),
         };
         match server {
             Ok(server) => {
@@ -266,7 +268,7 @@ impl<H: BranchHost> Shared<H> {
             }
             Err(error) => {
                 let _ = timeout(STOP_TIMEOUT, compute.shutdown()).await;
-                Err(unavailable(error))
+                Err(error)
             }
         }
     }

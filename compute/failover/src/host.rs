@@ -7,25 +7,27 @@ use alluvium_compute::Compute;
 use alluvium_storage::BranchId;
 use async_trait::async_trait;
 
-/// The process that a node runs in. Errors are messages for the operator.
+use crate::HostError;
+
+/// The process that a node runs in.
 #[async_trait]
 pub trait Host: Send + Sync + 'static {
     /// The front end that [`Host::open`] starts.
     type FrontEnd: FrontEnd;
 
     /// Whether the branch's first primary has written what a front end needs, such as the catalog. May block.
-    fn is_initialized(&self, replica: &Compute) -> Result<bool, String>;
+    fn is_initialized(&self, replica: &Compute) -> Result<bool, HostError>;
 
     /// Starts to serve clients from `compute`, including those that wait at the port. On a primary it initializes the branch if
     /// necessary. May block.
-    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Self::FrontEnd, String>;
+    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Self::FrontEnd, HostError>;
 
     /// Opens the port without a front end. Connections wait in its queue.
-    fn listen(&self) -> Result<(), String>;
+    fn listen(&self) -> Result<(), HostError>;
 
     /// Resolves when a connection waits at the port that [`Host::listen`] has opened. The connection stays in the queue, and the
     /// port stays open when the future is dropped.
-    async fn wait_for_client(&self) -> Result<(), String>;
+    async fn wait_for_client(&self) -> Result<(), HostError>;
 
     /// Closes a port that no front end serves. Waiting connections are reset, and new ones are refused.
     fn close_port(&self);
@@ -52,7 +54,7 @@ pub trait FrontEnd: Send + Sync + 'static {
 
     /// Closes the port and ends all sessions. Those in a transaction may finish it within `drain_timeout`. No session uses the
     /// compute afterwards.
-    async fn stop(self, drain_timeout: Duration) -> Result<(), String>;
+    async fn stop(self, drain_timeout: Duration) -> Result<(), HostError>;
 }
 
 /// Client sessions of a front end, for idle detection.

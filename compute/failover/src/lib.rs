@@ -43,7 +43,7 @@ mod warm_up;
 pub use branch::Branch;
 pub use branch_computes::{BranchComputes, BranchHost, BranchLimits, OpenError};
 pub use election::Cause;
-pub use error::NodeError;
+pub use error::{HostError, NodeError};
 pub use host::{FrontEnd, Host, Sessions};
 pub use local_pool::{LocalPool, register_local_primary, start_local_primary};
 pub use node::{Clients, ComputeNode, NodeConfig, RoleSource};

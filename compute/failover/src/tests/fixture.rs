@@ -19,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::{Clients, ComputeNode, FrontEnd, Host, NodeConfig, NodeError, RoleSource, Served, Sessions};
+use crate::{Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, NodeError, RoleSource, Served, Sessions};
 
 /// Limit of every wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,22 +62,22 @@ pub struct TestHost {
 impl Host for TestHost {
     type FrontEnd = TestHost;
 
-    fn is_initialized(&self, _: &Compute) -> Result<bool, String> {
+    fn is_initialized(&self, _: &Compute) -> Result<bool, HostError> {
         Ok(self.is_initialized.load(Ordering::Acquire))
     }
 
-    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<TestHost, String> {
+    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<TestHost, HostError> {
         self.calls.lock().push(if compute.is_replica() { Call::OpenReplica } else { Call::OpenPrimary });
         self.is_initialized.fetch_or(!compute.is_replica(), Ordering::AcqRel);
         Ok(self.clone())
     }
 
-    fn listen(&self) -> Result<(), String> {
+    fn listen(&self) -> Result<(), HostError> {
         Ok(())
     }
 
-    async fn wait_for_client(&self) -> Result<(), String> {
-        self.has_client.clone().wait_for(|has_client| *has_client).await.map(drop).map_err(|error| error.to_string())
+    async fn wait_for_client(&self) -> Result<(), HostError> {
+        self.has_client.clone().wait_for(|has_client| *has_client).await.map(drop).map_err(HostError::other)
     }
 
     fn close_port(&self) {}
@@ -101,7 +101,7 @@ impl FrontEnd for TestHost {
         Sessions { any_open: *self.has_client.borrow(), opened: 0 }
     }
 
-    async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
+    async fn stop(self, drain_timeout: Duration) -> Result<(), HostError> {
         self.calls.lock().push(Call::Stop(drain_timeout));
         Ok(())
     }

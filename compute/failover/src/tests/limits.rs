@@ -14,18 +14,18 @@ use tokio::task::JoinSet;
 use super::fixture::Cluster;
 use crate::branch_computes::MAX_QUEUED_LOGINS;
 use crate::health::{MAX_READY_LAG_BYTES, check_ready};
-use crate::{Branch, BranchComputes, BranchHost, BranchLimits};
+use crate::{Branch, BranchComputes, BranchHost, BranchLimits, HostError};
 
 struct Bare;
 
 impl BranchHost for Bare {
     type Server = ();
 
-    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String> {
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, HostError> {
         Ok(ComputeConfig::new(branch.id, 8 << 20))
     }
 
-    fn open(&self, _: &Arc<Compute>, _: &Branch) -> Result<(), String> {
+    fn open(&self, _: &Arc<Compute>, _: &Branch) -> Result<(), HostError> {
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use alluvium_base::store::{Direction, KeyRange, StatementOutcome, Store, Transac
 use alluvium_base::testing::Sequential;
 use alluvium_cluster::{Computes, Instance, InstanceType, Request, Verb};
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, HostError, OpenError};
 use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
@@ -27,7 +27,8 @@ use super::tables::{ITEM, LISTS, TREE, key, number, value};
 use super::{BranchState, CLIENT, Plane, branching};
 use crate::options::{Options, PageOptions};
 use crate::random::Random;
-use crate::simulation::{self, RECOVERY_MS, Sim, drive};
+use crate::simulation;
+use crate::simulation::{RECOVERY_MS, Sim, drive};
 use crate::threads::{block_on, spawn};
 use crate::world::{MAIN, Report, World};
 
@@ -58,11 +59,11 @@ struct SimHost {
 impl BranchHost for SimHost {
     type Server = Server;
 
-    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, String> {
+    fn configure(&self, branch: &Branch) -> Result<ComputeConfig, HostError> {
         Ok(ComputeConfig { branch: branch.id, silence_limit: Some(Duration::from_millis(500)), ..self.config.clone() })
     }
 
-    fn open(&self, compute: &Arc<Compute>, _: &Branch) -> Result<Server, String> {
+    fn open(&self, compute: &Arc<Compute>, _: &Branch) -> Result<Server, HostError> {
         self.counts.started.fetch_add(1, Ordering::Relaxed);
         Ok(Server { compute: compute.clone(), is_closed: AtomicBool::new(false) })
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_compute::Compute;
-use alluvium_failover::{FrontEnd, Host, Sessions};
+use alluvium_failover::{FrontEnd, Host, HostError, Sessions};
 use alluvium_storage::BranchId;
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -53,14 +53,14 @@ impl Host for SimHost {
     type FrontEnd = SimFrontEnd;
 
     /// The first rows stand for the catalog.
-    fn is_initialized(&self, replica: &Compute) -> Result<bool, String> {
+    fn is_initialized(&self, replica: &Compute) -> Result<bool, HostError> {
         has_first_rows(replica).map_err(|error| {
             assert!(is_expected(&error), "a replica that starts: {error}");
-            error.to_string()
+            HostError::other(error)
         })
     }
 
-    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<SimFrontEnd, String> {
+    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<SimFrontEnd, HostError> {
         let mut state = self.state.lock();
         state.served = Arc::downgrade(compute);
         let origin = if compute.is_replica() {
@@ -76,14 +76,14 @@ impl Host for SimHost {
     }
 
     /// Clients find the node without a port.
-    fn listen(&self) -> Result<(), String> {
+    fn listen(&self) -> Result<(), HostError> {
         Ok(())
     }
 
-    async fn wait_for_client(&self) -> Result<(), String> {
+    async fn wait_for_client(&self) -> Result<(), HostError> {
         self.plane.sim.count("Suspension");
         let mut away = self.plane.nodes.clients_are_away.subscribe();
-        away.wait_for(|away| !away).await.map(drop).map_err(|error| error.to_string())
+        away.wait_for(|away| !away).await.map(drop).map_err(HostError::other)
     }
 
     fn close_port(&self) {}
@@ -117,7 +117,7 @@ impl FrontEnd for SimFrontEnd {
         Sessions { any_open: !self.life.plane.nodes.clients_are_away(), opened: 0 }
     }
 
-    async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
+    async fn stop(self, drain_timeout: Duration) -> Result<(), HostError> {
         self.life.plane.sim.note("front end stops", &[self.life.process.id, self.life.number]);
         if let Some(failure) = self.compute.failure() {
             assert!(is_expected(&failure), "a compute ended by itself: {failure}");

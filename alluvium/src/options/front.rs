@@ -1,0 +1,156 @@
+//! The options of every process that serves PostgreSQL clients.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use alluvium_compute::SpillBound;
+use alluvium_frontend::{ColumnarLimits, FrontSettings};
+use alluvium_node::{SlotLimits, SqlSettings};
+use alluvium_process::{CommandError, command_error, size};
+use alluvium_wire::{Authentication, TrustedProxy};
+use clap::Args;
+
+use crate::options::access::AccessArguments;
+use crate::options::autovacuum::AutovacuumArguments;
+use crate::options::exports::ExportArguments;
+
+/// Options of whatever serves Postgres clients.
+#[derive(Args)]
+pub struct FrontArguments {
+    /// Address for PostgreSQL clients. Without --hba-file they authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
+    #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
+    pub listen: SocketAddr,
+
+    /// Maximum number of concurrent connections.
+    #[arg(long, env = "ALLUVIUM_MAX_CONNECTIONS", default_value_t = 500)]
+    pub max_connections: usize,
+
+    #[command(flatten)]
+    pub access: AccessArguments,
+
+    #[command(flatten)]
+    exports: ExportArguments,
+
+    /// Reject connections without TLS.
+    #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
+    pub require_tls: bool,
+
+    /// Proxies that may pass the client's address with the PROXY protocol, version 2 (`send-proxy-v2` in HAProxy): a
+    /// comma-separated list of addresses, networks such as 10.0.0.0/8, or host names.
+    #[arg(long, env = "ALLUVIUM_TRUSTED_PROXIES", value_delimiter = ',')]
+    pub trusted_proxies: Vec<TrustedProxy>,
+
+    /// Refuse connections that do not come through one of --trusted-proxies. Without that option, proxies on loopback are trusted.
+    #[arg(long, env = "ALLUVIUM_PROXY_PROTOCOL")]
+    pub proxy_protocol: bool,
+
+    /// Log statements that take at least this long, such as 500ms: the default of `log_min_duration_statement`.
+    #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
+    pub log_slow_statements: Option<Duration>,
+
+    /// Maximum disk space for the uncommitted writes of all transactions, such as 100GiB. Default: each transaction may use as
+    /// much as it leaves free.
+    #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", value_parser = size::parse)]
+    pub spill_limit: Option<u64>,
+
+    /// Memory for columnar copies of tables, which analytical queries use; 0 disables them. Default: an eighth of --memory.
+    #[cfg(feature = "columnar")]
+    #[arg(long, env = "ALLUVIUM_COLUMNAR_MEMORY", value_parser = size::parse)]
+    pub columnar_memory: Option<u64>,
+
+    /// Local disk space for columns that exceed --columnar-memory. The copies of all tables may use half of it. Default: 32
+    /// times --columnar-memory.
+    #[cfg(feature = "columnar")]
+    #[arg(long, env = "ALLUVIUM_COLUMNAR_DISK", value_parser = size::parse)]
+    pub columnar_disk: Option<u64>,
+
+    /// File with the initial password of the superuser postgres, which is set at startup if the role has none. Alternatively,
+    /// set ALLUVIUM_INITIAL_PASSWORD to the password.
+    #[arg(long, env = "ALLUVIUM_INITIAL_PASSWORD_FILE")]
+    pub initial_password_file: Option<PathBuf>,
+
+    /// Maximum number of branches without an instance that the primary of main serves at once; 0 disables this. Clients select
+    /// a branch with the startup option `-c alluvium.branch=NAME`.
+    #[arg(long, env = "ALLUVIUM_BRANCH_COMPUTES", default_value_t = 8)]
+    pub branch_computes: usize,
+
+    /// Memory for each such branch, in addition to --memory; at least 64MiB. Default: a sixteenth of --memory.
+    #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
+    pub branch_memory: Option<u64>,
+
+    #[command(flatten)]
+    autovacuum: AutovacuumArguments,
+
+    #[command(flatten)]
+    slots: SlotArguments,
+}
+
+/// The limits of replication slots.
+#[derive(Args)]
+struct SlotArguments {
+    /// Maximum number of replication slots of a branch, up to 256.
+    #[arg(long, env = "ALLUVIUM_MAX_REPLICATION_SLOTS", default_value_t = 32)]
+    #[arg(value_parser = clap::value_parser!(u16).range(..=256))]
+    max_replication_slots: u16,
+
+    /// Size of the changes that a replication slot may retain in the object store. A slot that falls further behind is lost.
+    #[arg(long, env = "ALLUVIUM_MAX_SLOT_WAL_KEEP_SIZE", default_value = "100GiB", value_parser = size::parse)]
+    max_slot_wal_keep_size: u64,
+}
+
+impl FrontArguments {
+    /// Refuses what cannot work.
+    pub fn check(&self) -> Result<(), CommandError> {
+        if self.max_connections < 10 {
+            return Err(command_error!("--max-connections must be at least 10"));
+        }
+        alluvium_process::threads::check(1, self.max_connections)?;
+        self.autovacuum.settings().map(drop)
+    }
+
+    /// The bound on uncommitted writes on disk.
+    pub fn spill_bound(&self) -> SpillBound {
+        self.spill_limit.map_or(SpillBound::Share(alluvium_process::disk::free_bytes), SpillBound::Total)
+    }
+
+    fn trusted_proxies(&self) -> Vec<TrustedProxy> {
+        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+            return ["127.0.0.0/8", "::1"].map(|loopback| loopback.parse().expect("a network")).into();
+        }
+        self.trusted_proxies.clone()
+    }
+
+    /// Loads the files that the options name, and follows them from then on. The call must be made once, within a tokio runtime.
+    pub fn open(&self, authentication: Authentication) -> Result<FrontSettings, CommandError> {
+        Ok(FrontSettings {
+            max_connections: self.max_connections,
+            authentication,
+            access: self.access.open()?,
+            requires_tls: self.require_tls,
+            proxy_protocol: self.proxy_protocol,
+            trusted_proxies: self.trusted_proxies(),
+            initial_password_file: self.initial_password_file.clone(),
+            branch_computes: self.branch_computes,
+            branch_memory_bytes: self.branch_memory,
+            #[cfg(feature = "columnar")]
+            columnar: ColumnarLimits { memory_bytes: self.columnar_memory, disk_bytes: self.columnar_disk },
+            #[cfg(not(feature = "columnar"))]
+            columnar: ColumnarLimits { memory_bytes: Some(0), disk_bytes: None },
+            sql: SqlSettings {
+                auto_analyze: self.autovacuum.settings()?,
+                slots: SlotLimits {
+                    max_slots: self.slots.max_replication_slots,
+                    max_retained_bytes: self.slots.max_slot_wal_keep_size,
+                },
+                export_directory: self.exports.directory()?,
+                log_slow_statements: self.log_slow_statements,
+            },
+        })
+    }
+
+    /// Threads that may block at a time: one for each connection, and the engine's own.
+    pub fn blocking_threads(&self) -> usize {
+        self.max_connections + 64
+    }
+}

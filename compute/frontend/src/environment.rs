@@ -1,0 +1,48 @@
+//! The environment of a node in a real process.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::Subscription;
+use alluvium_node::Environment;
+use alluvium_process::shell;
+use alluvium_replication::Source;
+use alluvium_session::Publisher;
+use alluvium_storage::object::RetryPolicy;
+use futures::future::BoxFuture;
+use tokio::runtime::Handle;
+
+/// The system's clock and network, and the threads of the process's runtime.
+pub(crate) struct System {
+    pub(crate) runtime: Handle,
+}
+
+impl Environment for System {
+    fn clock(&self) -> Arc<dyn Fn() -> i64 + Send + Sync> {
+        Arc::new(shell::clock)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "two runs of a compute must differ, also in tests")]
+    fn random(&self) -> u64 {
+        rand::random()
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        // UNSUPERVISED: each caller gives its reason.
+        self.runtime.spawn(task);
+    }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        // UNSUPERVISED: each caller gives its reason.
+        self.runtime.spawn_blocking(work);
+    }
+
+    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>> {
+        Ok(Box::new(Source::connect(subscription, interrupt)?))
+    }
+
+    fn retry_policy(&self) -> RetryPolicy {
+        shell::retry_policy()
+    }
+}

@@ -1,0 +1,119 @@
+//! Runs fragments of large queries that other computes of the branch run.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use alluvium_admin::status::Served;
+use alluvium_base::error::SqlError;
+use alluvium_base::handoff::Delegation;
+use alluvium_process::{CommandError, command_error, shell};
+use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
+use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
+use alluvium_transport::listener::{incoming_calls, serve_calls};
+use alluvium_transport::secret::Secret;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use metrics::counter;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic::{Request, Response, Status};
+
+/// Batches that are ready and not sent yet.
+const READY_BATCHES: usize = 2;
+
+/// Listens for other computes; returns the bound address. `address`: to listen at; none: any port of `ip`, or of this machine alone where
+/// the cluster has no secret.
+pub async fn listen(
+    address: Option<SocketAddr>,
+    ip: IpAddr,
+    secret: &Secret,
+    served: watch::Receiver<Served>,
+) -> Result<SocketAddr, CommandError> {
+    let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
+    let (listener, address) = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
+    if secret.is_empty() && !address.ip().is_loopback() {
+        return Err(command_error!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
+    }
+    let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
+    let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
+    // UNSUPERVISED: the task is the listener.
+    tokio::spawn(async move {
+        if let Err(error) = serving.await {
+            tracing::error!(%error, "the service for distributed queries has stopped");
+        }
+    });
+    Ok(address)
+}
+
+/// The service.
+struct Fragments {
+    served: watch::Receiver<Served>,
+}
+
+/// A message from the thread of a fragment.
+enum Said {
+    Batch(Result<Bytes, SqlError>),
+    End,
+}
+
+fn failed(error: &SqlError) -> Status {
+    Status::failed_precondition(error.message())
+}
+
+#[tonic::async_trait]
+impl AnalyticsService for Fragments {
+    type RunFragmentStream = BoxStream<'static, Result<RunFragmentResponse, Status>>;
+
+    async fn run_fragment(
+        &self,
+        request: Request<RunFragmentRequest>,
+    ) -> Result<Response<Self::RunFragmentStream>, Status> {
+        let RunFragmentRequest { branch, request } = request.into_inner();
+        let served = self.served.borrow().clone();
+        let server = served.server.filter(|_| served.branch.0 == branch);
+        let server =
+            server.ok_or_else(|| Status::unavailable("this compute node does not serve the requested branch"))?;
+        // It is dropped when the compute that has asked is gone, or has what it wants.
+        let delegation = Delegation::remote();
+        let interrupt = delegation.supervisor().interrupt().clone();
+        let (begun, begins) = oneshot::channel();
+        let (sender, said) = mpsc::channel(READY_BATCHES);
+        let runtime = Handle::current();
+        let work = move || {
+            // Waits have timers.
+            let _timers = runtime.enter();
+            let batches = match server.run_fragment(&request, &interrupt) {
+                Ok(batches) => batches,
+                Err(error) => return drop(begun.send(Err(error))),
+            };
+            let _ = begun.send(Ok(()));
+            for said in batches.map(Said::Batch).chain(std::iter::once(Said::End)) {
+                if sender.blocking_send(said).is_err() {
+                    return;
+                }
+            }
+        };
+        let started = delegation.supervisor().start_thread("fragment", work);
+        started.map_err(|error| Status::resource_exhausted(error.message()))?;
+        let begun = match begins.await {
+            Ok(begun) => begun.map_err(|error| failed(&error)),
+            Err(_) => Err(Status::internal("a distributed query worker panicked")),
+        };
+        counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
+        begun?;
+        let answers = futures::stream::unfold(Some((said, delegation)), |state| async {
+            let (mut said, delegation) = state?;
+            Some(match said.recv().await {
+                Some(Said::Batch(Ok(batch))) => {
+                    (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, delegation)))
+                }
+                Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
+                Some(Said::End) => (Ok(RunFragmentResponse { batch: Bytes::new(), is_end: true }), None),
+                None => (Err(Status::internal("a distributed query worker panicked")), None),
+            })
+        });
+        Ok(Response::new(answers.boxed()))
+    }
+}

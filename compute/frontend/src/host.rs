@@ -1,0 +1,204 @@
+//! The host of a compute node: a TCP port, and the Postgres front end behind it.
+
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_admin::Registration;
+use alluvium_catalog::is_initialized;
+use alluvium_compute::Compute;
+use alluvium_failover::{ComputeNode, FrontEnd, Host, HostError, NodeError, Sessions};
+use alluvium_node::Services;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_process::shell;
+use alluvium_session::Server;
+use alluvium_storage::BranchId;
+use alluvium_wire::{Authentication, OtherBranches, WireConfig};
+use async_trait::async_trait;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::branches::{BranchSettings, Branches};
+use crate::process::{ComputeProcess, ServerSettings};
+
+/// The port at which Postgres clients reach a node.
+pub struct Port {
+    /// The address to listen at.
+    pub address: SocketAddr,
+    /// Other nodes of this process listen at the address, too.
+    pub is_shared: bool,
+    /// The listener, while the port is open and no front end has it.
+    pub listener: Mutex<Option<TcpListener>>,
+}
+
+impl Port {
+    fn take_listener(&self) -> Result<TcpListener, HostError> {
+        self.listener
+            .lock()
+            .take()
+            .map_or_else(|| shell::listen_at(self.address, self.is_shared), Ok)
+            .map_err(HostError::other)
+    }
+}
+
+/// Everything that the front ends of a node need, whatever its role is.
+pub struct PostgresHost {
+    /// The process that the node runs in.
+    pub process: Arc<ComputeProcess>,
+    /// The port for clients.
+    pub port: Port,
+    /// The address at which the node runs parts of other computes' queries.
+    pub peer_address: String,
+    /// The directory that sorts spill to.
+    pub temporary: PathBuf,
+    /// Memory of the hash tables of all statements together.
+    pub operator_memory_bytes: u64,
+    /// Settings of the computes that the primary of `main` starts for other branches; none: it never is that primary.
+    pub branches: Option<BranchSettings>,
+}
+
+#[async_trait]
+impl Host for PostgresHost {
+    type FrontEnd = Front;
+
+    fn is_initialized(&self, replica: &Compute) -> Result<bool, HostError> {
+        tokio::task::block_in_place(|| is_initialized(replica)).map_err(HostError::context("cannot read the catalog"))
+    }
+
+    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, HostError> {
+        // One place for each branch: two would fence each other.
+        let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
+        let branches = branches.map(|settings| Branches::start(self.process.clone(), settings));
+        let listener = self.port.take_listener()?;
+        let settings = &self.process.settings;
+        let own = ServerSettings {
+            branch,
+            branch_name,
+            temporary: self.temporary.clone(),
+            operator_memory_bytes: self.operator_memory_bytes,
+            columnar: settings.columnar,
+            peer_address: &self.peer_address,
+        };
+        let server = self.process.open_server(compute, &own)?;
+        let password = settings.initial_password().map_err(HostError::other)?;
+        if let Some(password) = password.filter(|_| !server.store.is_standby()) {
+            let is_set = tokio::task::block_in_place(|| server.set_first_password(&password));
+            if is_set.map_err(HostError::context("cannot set the initial password"))? {
+                tracing::info!("set the initial password of the role postgres");
+            }
+        }
+        let asks = settings.authentication == Authentication::ScramSha256 && !server.store.is_standby();
+        if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
+            tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
+        }
+        let (stop, stopped) = watch::channel(None);
+        let access = &settings.access;
+        let secret = self.process.secret.clone();
+        let wire = WireConfig {
+            max_connections: settings.max_connections,
+            tls: access.tls.clone(),
+            rules: access.rules.clone(),
+            login_limit: access.login_limit.clone(),
+            secret: Arc::new(move || secret.text()),
+            requires_tls: settings.requires_tls,
+            proxy_protocol: settings.proxy_protocol,
+            trusted_proxies: settings.trusted_proxies.clone(),
+            authentication: settings.authentication,
+            branch: branch_name.to_owned(),
+            other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
+            ..WireConfig::default()
+        };
+        let services = Services::start(&self.process.node, &server)?;
+        let _observed = self.process.observatory.register(&wire.branch, compute, &server, wire.other_branches.clone());
+        // UNSUPERVISED: the task is the listener.
+        let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
+        Ok(Front { server, stop, serving, services, _observed, branches })
+    }
+
+    fn listen(&self) -> Result<(), HostError> {
+        let listener = self.port.take_listener()?;
+        *self.port.listener.lock() = Some(listener);
+        Ok(())
+    }
+
+    async fn wait_for_client(&self) -> Result<(), HostError> {
+        let cannot =
+            |error: std::io::Error| HostError::Step { context: "cannot wait for a client", source: error.into() };
+        // A second descriptor of the socket can be polled without accepting, and closed without closing the port.
+        let duplicate = self.port.listener.lock().as_ref().map(|listener| listener.as_fd().try_clone_to_owned());
+        let duplicate = duplicate.expect("the port has been opened").map_err(cannot)?;
+        // SAFETY: an owned descriptor stays the same, and is open, for as long as it lives.
+        let duplicate = unsafe { AsyncFd::register_with_interest(duplicate, Interest::READABLE) };
+        duplicate.map_err(|error| cannot(error.into()))?.readable().await.map_err(cannot)?.retain_ready();
+        Ok(())
+    }
+
+    fn close_port(&self) {
+        *self.port.listener.lock() = None;
+    }
+
+    async fn is_closed(&self, address: &str, patience: Duration) -> bool {
+        super::probe::is_closed(tokio::net::lookup_host(address), patience).await
+    }
+
+    /// Only the server log is flushed, and no other process is told.
+    fn crash(&self) -> ! {
+        tracing::warn!("crashing because of an injected fault");
+        alluvium_process::server_log::flush();
+        // SAFETY: sends this process a signal that it cannot handle.
+        unsafe { libc::kill(libc::getpid(), libc::SIGKILL) };
+        std::process::abort()
+    }
+}
+
+/// Runs a node until `stop` resolves. The future is boxed, so that it is compiled here and not in each caller.
+pub fn run_node(
+    node: ComputeNode<PostgresHost>,
+    stop: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, Result<(), NodeError>> {
+    Box::pin(node.run(stop))
+}
+
+/// A front end that serves clients from one compute.
+pub struct Front {
+    server: Arc<Server>,
+    stop: watch::Sender<Option<Duration>>,
+    serving: JoinHandle<()>,
+    services: Services,
+    /// Shows the compute in the console.
+    _observed: Registration,
+    /// The computes that this front end starts for other branches.
+    branches: Option<Arc<Branches>>,
+}
+
+#[async_trait]
+impl FrontEnd for Front {
+    type Server = Arc<Server>;
+
+    fn server(&self) -> Arc<Server> {
+        self.server.clone()
+    }
+
+    fn sessions(&self) -> Sessions {
+        let (any_open, opened) = self.server.activity.connections();
+        let has_others = self.branches.as_ref().is_some_and(|branches| !branches.in_use().is_empty());
+        Sessions { any_open: any_open || self.services.has_work() || has_others, opened }
+    }
+
+    async fn stop(self, drain_timeout: Duration) -> Result<(), HostError> {
+        drop(self.services);
+        // There is no receiver any more only when serving has ended by itself.
+        let _ = self.stop.send(Some(drain_timeout));
+        if let Some(branches) = &self.branches {
+            branches.stop().await;
+        }
+        self.serving.await.map_err(HostError::context("the listener for SQL connections ended abnormally"))
+    }
+}

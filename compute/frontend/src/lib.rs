@@ -1,0 +1,30 @@
+//! The front end of a compute in a real process: the TCP port for PostgreSQL clients, before the SQL server of the crate `node`.
+//!
+//! ```text
+//!   ComputeProcess ─┬─ PostgresHost, for each node ── Front, for each role of that node
+//!                   └─ the computes that the primary of `main` starts for other branches
+//! ```
+//!
+//! The one [`ComputeProcess`] owns all that these share. The feature `columnar` gives each SQL server a columnar engine.
+
+pub mod audit_log;
+mod branches;
+#[cfg(feature = "columnar")]
+mod columnar;
+pub mod disk_cache;
+mod environment;
+pub mod fragments;
+mod host;
+pub mod local_primary;
+pub mod local_replicas;
+#[cfg(feature = "columnar")]
+mod peers;
+mod probe;
+mod process;
+pub mod resizer;
+mod settings;
+
+pub use branches::BranchSettings;
+pub use host::{Front, Port, PostgresHost, run_node};
+pub use process::ComputeProcess;
+pub use settings::{ClientAccess, ColumnarLimits, FrontSettings};

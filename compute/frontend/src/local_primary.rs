@@ -1,0 +1,67 @@
+//! The primary of `alluvium dev`. It serves the branch named `main`, and starts again after a restore in place.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_admin::status::Served;
+use alluvium_cluster::instances::agent::PRIMARY;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_failover::{Branch, FrontEnd, Host, start_local_primary};
+use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_process::{CommandError, Context};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::{Front, PostgresHost};
+
+/// The parts of the primary that outlive a restore.
+pub struct Primary {
+    pub host: PostgresHost,
+    pub config: ComputeConfig,
+    /// The port. It stays open between two front ends, so that clients wait and are not refused.
+    pub listener: std::net::TcpListener,
+    pub served: watch::Sender<Served>,
+}
+
+/// The primary's compute and front end.
+pub struct Serving {
+    pub branch: Branch,
+    compute: Arc<Compute>,
+    front: Front,
+}
+
+impl Primary {
+    /// Opens the branch that is named `main` now.
+    pub async fn open(&self) -> Result<Serving, CommandError> {
+        let (branch, compute) = start_local_primary(&self.host.process.node.clients, &self.config).await?;
+        let listener = self.listener.try_clone().and_then(TcpListener::from_std);
+        *self.host.port.listener.lock() = Some(listener.context("cannot use the SQL port")?);
+        let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
+        self.served.send_replace(Served {
+            branch_name: MAIN_NAME.to_owned(),
+            instance: PRIMARY.to_owned(),
+            compute: Some(compute.clone()),
+            server: Some(front.server()),
+            ..Served::new(branch.id, branch.log.clone())
+        });
+        Ok(Serving { branch, compute, front })
+    }
+
+    /// Leaves a branch that a restore in place has renamed, and opens its successor.
+    pub async fn reopen(&self, serving: Serving) -> Result<Serving, CommandError> {
+        tracing::info!("branch {MAIN_NAME} was restored; terminating its sessions");
+        self.served.send_modify(|served| (served.compute, served.server) = (None, None));
+        serving.front.stop(Duration::ZERO).await?;
+        // The restore has fenced it. Commits that are not durable have not been acknowledged.
+        let _ = serving.compute.shutdown().await;
+        self.open().await
+    }
+}
+
+impl Serving {
+    /// Ends all sessions, and waits until all commits are durable.
+    pub async fn stop(self) -> Result<(), CommandError> {
+        self.front.stop(Duration::ZERO).await?;
+        self.compute.shutdown().await.context("the last commits may not be durable")
+    }
+}

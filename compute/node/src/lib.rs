@@ -1,0 +1,104 @@
+//! The SQL server of a compute and its background services, without a port.
+//!
+//! ```text
+//!   Node ──open──► Server ──Services::start──► slots, subscriptions, jobs, automatic ANALYZE, vector indexes
+//!    │               ▲
+//!    Environment     └── sessions of the wire protocol, or of a simulation
+//! ```
+//!
+//! A [`Node`] connects each [`Server`] to the rest of the cluster: to the history of its branch, to the replication slots in the log
+//! service, and to the named stores. The crate `frontend` puts a TCP port before it.
+//!
+//! # Invariants
+//!
+//! - The crate has no global state, so one process can run any number of nodes.
+//! - The crate opens no socket and reads no wall clock. It takes both from its [`Environment`].
+//! - The columnar engine comes from the caller, so the crate builds without DataFusion.
+
+mod environment;
+mod history;
+mod maintenance;
+mod services;
+mod slots;
+mod stores;
+mod subscriptions;
+mod timeline;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::store::Store;
+use alluvium_cluster::Storage;
+use alluvium_compute::blocking::blocking;
+use alluvium_failover::{Clients, HostError};
+use alluvium_session::{AutoAnalyzeSettings, Server};
+use alluvium_storage::BranchId;
+
+pub use self::environment::Environment;
+pub use self::services::Services;
+pub use self::slots::SlotLimits;
+pub use self::timeline::JoinedTimeline;
+
+/// 2000-01-01, from which SQL counts time, in microseconds since 1970-01-01.
+const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
+
+/// The settings that all SQL servers of a node share.
+#[derive(Clone)]
+pub struct SqlSettings {
+    /// The conditions under which tables are analyzed.
+    pub auto_analyze: AutoAnalyzeSettings,
+    /// The limits of the replication slots of each branch.
+    pub slots: SlotLimits,
+    /// The absolute path of the directory in which `COPY … TO` may write.
+    pub export_directory: Option<PathBuf>,
+    /// The default of `log_min_duration_statement`.
+    pub log_slow_statements: Option<Duration>,
+}
+
+/// The parts of a compute node that outlive its computes and their SQL servers.
+pub struct Node {
+    /// The clock, the threads and the network of the node.
+    pub environment: Arc<dyn Environment>,
+    /// The clients of the log service and the page servers.
+    pub clients: Clients,
+    /// The timeline of the log when the node started.
+    pub timeline: JoinedTimeline,
+    /// The settings of the node's SQL servers.
+    pub settings: SqlSettings,
+}
+
+impl Node {
+    /// Opens the catalog of `branch` in `store`. Sorts spill into the directory `temporary`. The call blocks, and must be made within
+    /// a tokio runtime.
+    ///
+    /// The caller may add a columnar engine, an audit log and limits to the server. It then starts the server's [`Services`].
+    pub fn open(&self, store: Arc<dyn Store>, branch: BranchId, temporary: PathBuf) -> Result<Server, HostError> {
+        let slots = slots::open(self, &*store, branch);
+        let server = blocking(|| Server::open(store, temporary, self.environment.clock()))
+            .map_err(HostError::context("cannot open the catalog"))?
+            .with_history(Arc::new(history::BranchHistory::new(self, branch)))
+            .with_slots(slots.map_err(HostError::context("cannot open the replication slots"))?)
+            .with_stores(Arc::new(stores::ClusterStores::new(self)))
+            .with_export_directory(self.settings.export_directory.clone())
+            .with_auto_analyze(self.settings.auto_analyze)
+            .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(self, branch)));
+        let slow_ms = self.settings.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
+        Ok(match slow_ms {
+            Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),
+            None => server,
+        })
+    }
+
+    /// Returns a client of the cluster's branches and named stores that uses the node's clock.
+    fn storage(&self) -> Storage {
+        let Clients { log, metadata, pages } = self.clients.clone();
+        let clock = self.environment.clock();
+        Storage::new(log, metadata, pages, move || since_1970(clock()))
+    }
+}
+
+/// Converts a time of SQL to microseconds since 1970. An earlier time becomes 0.
+fn since_1970(time_us: i64) -> u64 {
+    u64::try_from(time_us.saturating_add(POSTGRES_EPOCH_US)).unwrap_or(0)
+}

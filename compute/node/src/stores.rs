@@ -1,0 +1,104 @@
+//! The named stores of the cluster, for COPY. Each statement reads the record anew, so a removal takes effect at once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::unsupervised;
+use alluvium_cluster::{NamedStore, Refusal, Storage};
+use alluvium_compute::blocking::block_on;
+use alluvium_session::NamedStores;
+use alluvium_storage::object::{Bucket, ObjectStore, RetryPolicy};
+use alluvium_types::functions::system::ingest::StoreEntry;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::{Environment, Node};
+
+/// Clients that are kept, with their connections.
+const MAX_CLIENTS: usize = 16;
+
+/// See the module.
+pub struct ClusterStores {
+    storage: Storage,
+    clients: Mutex<ClientCache>,
+    runtime: Handle,
+    environment: Arc<dyn Environment>,
+}
+
+impl ClusterStores {
+    /// To be called within a tokio runtime.
+    pub fn new(node: &Node) -> Self {
+        Self {
+            storage: node.storage(),
+            clients: Mutex::default(),
+            runtime: Handle::current(),
+            environment: node.environment.clone(),
+        }
+    }
+}
+
+/// The clients by the names of their stores.
+#[derive(Default)]
+struct ClientCache(BTreeMap<String, (Bucket, ObjectStore)>);
+
+impl ClientCache {
+    fn client(&mut self, name: &str, bucket: Bucket, retry: RetryPolicy) -> Result<ObjectStore> {
+        let clients = &mut self.0;
+        if let Some((_, client)) = clients.get(name).filter(|(known, _)| *known == bucket) {
+            return Ok(client.clone());
+        }
+        if clients.len() >= MAX_CLIENTS {
+            clients.pop_first();
+        }
+        let client = bucket.open_foreign(retry).map_err(|reason| {
+            SqlError::new(SqlState::IO_ERROR, format!("could not open store \"{name}\": {reason}"))
+        })?;
+        clients.insert(name.to_owned(), (bucket, client.clone()));
+        Ok(client)
+    }
+}
+
+fn failed(refusal: Refusal) -> SqlError {
+    SqlError::new(SqlState::IO_ERROR, format!("could not read the named stores: {}", refusal.message))
+}
+
+impl NamedStores for ClusterStores {
+    fn list(&self) -> Result<Vec<StoreEntry>> {
+        let stores = block_on(&self.runtime, self.storage.stores())?.map_err(failed)?;
+        let entry =
+            |store: NamedStore| Some(StoreEntry { url: store.bucket?.url, name: store.name, id: store.created_us });
+        Ok(stores.into_iter().filter_map(entry).collect())
+    }
+
+    fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>> {
+        let Some(store) = block_on(&self.runtime, self.storage.store(name))?.map_err(failed)? else { return Ok(None) };
+        let Some(bucket) = store.bucket else {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("store \"{name}\" has been removed")));
+        };
+        let entry = StoreEntry { name: store.name, id: store.created_us, url: bucket.url.clone() };
+        let client = unsupervised(|| self.clients.lock().client(name, bucket, self.environment.retry_policy()))?;
+        Ok(Some((entry, client)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_number_of_clients_is_bounded() {
+        let credentials = Some("AccountName=a;AccountKey=AA==".to_owned());
+        let bucket = Bucket {
+            url: "az://b".to_owned(),
+            endpoint: Some("http://127.0.0.1:1".to_owned()),
+            region: None,
+            credentials,
+        };
+        let mut cache = ClientCache::default();
+        for number in 0..=MAX_CLIENTS {
+            cache.client(&number.to_string(), bucket.clone(), RetryPolicy::none()).unwrap();
+        }
+        assert_eq!(cache.0.len(), MAX_CLIENTS);
+    }
+}

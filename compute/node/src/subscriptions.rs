@@ -1,0 +1,63 @@
+//! The services that the subscriptions of a server need: its place, and connections to their sources.
+
+use std::sync::{Arc, OnceLock};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::{Subscription, SubscriptionHome};
+use alluvium_compute::blocking::block_on;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_replication::client::ConnectionString;
+use alluvium_session::{Publisher, SubscriptionHost};
+use alluvium_storage::BranchId;
+use tokio::runtime::Handle;
+
+use crate::{Environment, JoinedTimeline, Node};
+
+/// See the module.
+pub struct BranchSubscriptions {
+    directory: Directory,
+    branch: BranchId,
+    /// Read when a subscription first needs it.
+    home: OnceLock<SubscriptionHome>,
+    runtime: Handle,
+    timeline: JoinedTimeline,
+    environment: Arc<dyn Environment>,
+}
+
+impl BranchSubscriptions {
+    /// To be called within a tokio runtime.
+    pub fn new(node: &Node, branch: BranchId) -> Self {
+        let directory = Directory::new(node.clients.metadata.clone());
+        Self {
+            directory,
+            branch,
+            home: OnceLock::new(),
+            runtime: Handle::current(),
+            timeline: node.timeline.clone(),
+            environment: node.environment.clone(),
+        }
+    }
+}
+
+impl SubscriptionHost for BranchSubscriptions {
+    fn home(&self) -> Result<SubscriptionHome> {
+        if let Some(home) = self.home.get() {
+            return Ok(home.clone());
+        }
+        let failed = |reason: &str| {
+            SqlError::new(SqlState::IO_ERROR, format!("could not read the identity of the store: {reason}"))
+        };
+        let snapshot = block_on(&self.runtime, self.directory.load())?.map_err(|error| failed(&error.to_string()))?;
+        let store = self.timeline.origin_of_store(snapshot.store.ok_or_else(|| failed("it has not been recorded"))?);
+        Ok(self.home.get_or_init(|| SubscriptionHome { store, branch: self.branch.0 }).clone())
+    }
+
+    fn check_connection(&self, connection: &str) -> Result<()> {
+        ConnectionString::parse(connection)?.check()
+    }
+
+    fn connect(&self, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Box<dyn Publisher>> {
+        self.environment.connect(subscription, interrupt)
+    }
+}

@@ -1,0 +1,81 @@
+//! [`Observatory`]: the computes that serve clients in one process, and their recent activity.
+
+use std::sync::{Arc, Once};
+
+use alluvium_compute::Compute;
+use alluvium_control::console::History;
+use alluvium_session::Server;
+use alluvium_wire::OtherBranches;
+use parking_lot::Mutex;
+
+use crate::observed::Observed;
+use crate::sampler;
+
+/// A control process that restarts gets this much history back.
+const HISTORY_SECONDS: u64 = 3600;
+const HISTORY_BYTES: usize = 8 << 20;
+
+/// The state that the console and the metrics need of a compute process. Computes come and go with roles, read pools and branches.
+pub struct Observatory {
+    computes: Mutex<Vec<Arc<Observed>>>,
+    /// The recent activity of all computes, former ones included.
+    pub(crate) history: Mutex<History>,
+    /// One request reads the flows at a time, so that requests do not pile up while pages are unavailable.
+    pub(crate) reading_flows: Mutex<()>,
+    /// The key that encrypts workloads if the cluster has no token.
+    pub(crate) workload_key: [u8; 32],
+    /// The sampler starts with the first compute.
+    sampler_started: Once,
+}
+
+impl Observatory {
+    /// Creates an observatory without computes.
+    #[expect(clippy::disallowed_methods, reason = "a key must not be guessed")]
+    pub fn new() -> Arc<Observatory> {
+        Arc::new(Observatory {
+            computes: Mutex::default(),
+            history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
+            reading_flows: Mutex::default(),
+            workload_key: rand::random(),
+            sampler_started: Once::new(),
+        })
+    }
+
+    /// Shows a compute in the console and in the metrics of sessions, until the result is dropped.
+    #[must_use]
+    pub fn register(
+        self: &Arc<Self>,
+        branch: &str,
+        compute: &Arc<Compute>,
+        server: &Arc<Server>,
+        other_branches: Option<Arc<dyn OtherBranches>>,
+    ) -> Registration {
+        self.sampler_started.call_once(|| sampler::start(Arc::downgrade(self)));
+        let observed = Arc::new(Observed {
+            branch: branch.into(),
+            node: compute.name().into(),
+            compute: compute.clone(),
+            server: server.clone(),
+            other_branches,
+        });
+        self.computes.lock().push(observed.clone());
+        Registration { observatory: self.clone(), observed }
+    }
+
+    /// Returns the computes that are registered now.
+    pub(crate) fn computes(&self) -> Vec<Arc<Observed>> {
+        self.computes.lock().clone()
+    }
+}
+
+/// Keeps a compute in an [`Observatory`].
+pub struct Registration {
+    observatory: Arc<Observatory>,
+    observed: Arc<Observed>,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.observatory.computes.lock().retain(|other| !Arc::ptr_eq(other, &self.observed));
+    }
+}

@@ -1,0 +1,273 @@
+//! The answers to the console's questions about the computes of this process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::interrupt::{InterruptReason, Wait};
+use alluvium_base::store::Store;
+use alluvium_base::usage::Counter;
+use alluvium_cluster::health::damage::Affected;
+use alluvium_compute::{Compute, Ownership};
+use alluvium_control::admin::ErrorBody;
+use alluvium_control::console::{
+    Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableColumn, TableFilter, TableIndex,
+    Tables, statement_text, time_text,
+};
+use alluvium_process::shell;
+use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_syntax::{Disclosure, StatementText};
+use alluvium_transport::secret::Secret;
+use alluvium_wire::{Hosted, OtherBranches};
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+
+use crate::Observatory;
+
+/// Limits of one answer.
+const MAX_HISTORY_TIMES: usize = 30;
+const MAX_LOCKS: usize = 1000;
+const MAX_TABLES: usize = 2000;
+/// The search for the tables of damaged pages ends after this time. The next one finds more of its pages in the cache.
+const SEARCH_FOR: Duration = Duration::from_secs(2);
+
+/// A compute with its sessions.
+pub struct Observed {
+    /// Name of its branch.
+    pub branch: Arc<str>,
+    /// Its name in the console.
+    pub node: Arc<str>,
+    pub compute: Arc<Compute>,
+    pub server: Arc<Server>,
+    /// The branches that its port leads to.
+    pub other_branches: Option<Arc<dyn OtherBranches>>,
+}
+
+/// A statement as the admin API lists it: on one line, and without its values. No scope of a token may see those.
+pub fn listed_text(text: &StatementText) -> String {
+    statement_text(&text.show(Disclosure::WithoutValues))
+}
+
+/// The name of a wait event in the console.
+pub fn wait_name(wait: Option<Wait>) -> String {
+    wait.map_or_else(|| "CPU".to_owned(), |wait| format!("{wait:?}"))
+}
+
+/// Answers a question, on a thread that may wait for pages. `secret`: the cluster token, if other processes ask.
+pub async fn answer(
+    observatory: Arc<Observatory>,
+    question: Question,
+    secret: Option<&Secret>,
+) -> Result<Value, ErrorBody> {
+    if let Question::Advisor { branch, database, asked } = question {
+        return super::advisor::answer(&observatory, secret, &branch, &database, asked).await;
+    }
+    let failed = |code, status: &str, message: &str| Err(ErrorBody::new(code, status, message));
+    let answered = match host(&observatory, &question).await {
+        Ok(_hosted) => tokio::task::spawn_blocking(move || answer_now(&observatory, &question)).await,
+        Err(error) => Ok(Err(error)),
+    };
+    match answered {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) if error.state() == SqlState::INVALID_CATALOG_NAME => {
+            failed(StatusCode::NOT_FOUND, "NOT_FOUND", error.message())
+        }
+        Ok(Err(error)) => failed(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", error.message()),
+        Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", &error.to_string()),
+    }
+}
+
+/// Starts the compute of a branch whose tables or roles are asked for, if that is this process's task. It runs while the result is held.
+async fn host(observatory: &Observatory, question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
+    let (Question::Tables { branch, .. } | Question::Roles { branch }) = question else { return Ok(None) };
+    host_branch(observatory, branch).await
+}
+
+/// The same for any branch.
+pub(super) async fn host_branch(observatory: &Observatory, branch: &str) -> Result<Option<Arc<Hosted>>, SqlError> {
+    let others = observatory
+        .computes()
+        .iter()
+        .filter(|found| *found.branch != *branch)
+        .find_map(|found| found.other_branches.clone());
+    match others {
+        Some(others) if matches!(others.instance(branch).await, Ok(None)) => others.host(branch).await.map(Some),
+        _ => Ok(None),
+    }
+}
+
+fn answer_now(observatory: &Observatory, question: &Question) -> Result<Value, SqlError> {
+    let of = |branch: &str| -> Vec<Arc<Observed>> {
+        observatory.computes().into_iter().filter(|found| &*found.branch == branch).collect()
+    };
+    Ok(match question {
+        Question::Sessions { branch } => {
+            let mut sessions = Sessions::default();
+            of(branch).iter().try_for_each(|observed| observed.add_sessions(&mut sessions))?;
+            json!(sessions)
+        }
+        Question::Signal { branch, session, terminate } => {
+            json!(of(branch).iter().any(|observed| observed.signal(session, *terminate)))
+        }
+        Question::Tables { branch, database, filter } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| observed.tables(database, filter)).transpose()?)
+        }
+        Question::Roles { branch } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| super::listings::roles(&observed)).transpose()?)
+        }
+        Question::Plans { branch, statement } => json!(super::listings::plans(&of(branch), statement.as_ref())?),
+        Question::Scans { branch, database, relations } => {
+            json!(of(branch).iter().map(|observed| observed.scans(database, relations)).collect::<Result<Vec<_>, _>>()?)
+        }
+        Question::Affected { branch, pages } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| observed.affected(pages)))
+        }
+        Question::Flows { branch } => json!(super::flows::of_branch(observatory, branch.as_deref())?),
+        Question::Advisor { .. } => return Err(SqlError::internal("the advisor answers its own questions")),
+        Question::History { after } => {
+            let intervals: Vec<Interval> =
+                observatory.history.lock().after(*after).take(MAX_HISTORY_TIMES).flatten().cloned().collect();
+            json!(intervals)
+        }
+    })
+}
+
+impl Observed {
+    fn session(&self, session: &SessionActivity) -> Session {
+        let (now, now_us) = (session.now.lock().clone(), shell::clock());
+        let seconds_since = |then_us: i64| ((now_us - then_us).max(0) / 1000) as f64 / 1e3;
+        Session {
+            node: self.node.to_string(),
+            pid: session.process,
+            user: session.user.clone(),
+            database: session.database.clone(),
+            application: now.application_name.to_string(),
+            client: session.client.clone(),
+            state: now.state.as_str().to_owned(),
+            wait: (now.state == ActivityState::Active).then(|| wait_name(session.interrupt.wait())),
+            blocked_by: Vec::new(),
+            statement: now.query.show(Disclosure::WithoutValues).into_owned(),
+            start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
+            statement_seconds: seconds_since(now.query_started_us),
+            transaction_seconds: now.transaction_started_us.map(seconds_since),
+        }
+    }
+
+    fn add_sessions(&self, all: &mut Sessions) -> Result<(), SqlError> {
+        let mut locks = self.server.named_locks()?;
+        locks.sort_by_key(|lock| (lock.granted, lock.process));
+        let awaited = &locks[..locks.partition_point(|lock| !lock.granted)];
+        for session in self.server.activity.sessions() {
+            let blocked_by =
+                awaited.iter().find(|lock| lock.process == session.process).map(|lock| lock.blocked_by.clone());
+            all.sessions.push(Session { blocked_by: blocked_by.unwrap_or_default(), ..self.session(&session) });
+        }
+        all.locks.extend(locks.into_iter().take(MAX_LOCKS).map(|lock| Lock {
+            node: self.node.to_string(),
+            pid: lock.process,
+            kind: lock.kind,
+            object: lock.object,
+            mode: lock.mode,
+            granted: lock.granted,
+        }));
+        Ok(())
+    }
+
+    fn signal(&self, signal: &Signal, terminate: bool) -> bool {
+        let found = self.server.activity.session(signal.pid).filter(|session| signal.means(&self.session(session)));
+        let Some(session) = found else { return false };
+        tracing::info!(
+            pid = signal.pid,
+            user = session.user,
+            terminate,
+            "interrupting a session on request of the admin API"
+        );
+        if terminate {
+            session.interrupt.raise(InterruptReason::Shutdown);
+        } else {
+            self.server.activity.cancel(session.process, session.secret);
+        }
+        true
+    }
+
+    fn affected(&self, pages: &[(u64, u64)]) -> Affected {
+        let pages: Vec<_> = pages.iter().map(|(first, last)| PageNo(*first)..=PageNo(*last)).collect();
+        let until = tokio::time::Instant::now() + SEARCH_FOR;
+        let is_late = || tokio::time::Instant::now() > until;
+        let interrupted = || {
+            if is_late() {
+                Err(SqlError::internal("timed out searching for the tables that use the damaged pages"))
+            } else {
+                Ok(())
+            }
+        };
+        let mut trees = vec![
+            (self.compute.catalog_tree(), "the catalog".to_owned()),
+            (TreeId(alluvium_storage::page::meta::META_PAGE), "the list of free pages".to_owned()),
+        ];
+        let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
+        let mut affected = Affected { is_complete, ..Affected::default() };
+        for (tree, name) in trees {
+            match self.compute.ownership(tree, &pages, &interrupted) {
+                Ok(Ownership::None) => {}
+                Ok(Ownership::Readable) => affected.readable.push(name),
+                Ok(Ownership::Unreadable) => affected.unreadable.push(name),
+                Err(_) => affected.is_complete = false,
+            }
+        }
+        // A table has a second tree for its long values.
+        affected.readable.dedup();
+        affected.unreadable.dedup();
+        affected
+    }
+
+    fn scans(&self, database: &str, relations: &[u32]) -> Result<ScanCounts, SqlError> {
+        let (counters, since_us) = self.server.relation_usage(self.server.database_oid(database)?, relations);
+        let scans = counters.iter().map(|counters| (counters[Counter::Scans], counters[Counter::Returned])).collect();
+        Ok(ScanCounts { since_us: (since_us + shell::POSTGRES_EPOCH_US).unsigned_abs(), scans })
+    }
+
+    fn tables(&self, database: &str, filter: &TableFilter) -> Result<Tables, SqlError> {
+        let mut sizes = self.server.table_sizes(database, |schema, name| filter.admits(schema, name))?;
+        sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
+        let mut databases: Vec<String> = self.server.database_names()?.into_iter().map(|(_, name)| name).collect();
+        databases.sort();
+        let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
+        let table_count = sizes.len() as u64;
+        let index = |IndexSize { oid, name, bytes, is_constraint }| TableIndex {
+            oid,
+            name,
+            bytes,
+            is_constraint,
+            ..TableIndex::default()
+        };
+        let tables = sizes.into_iter().take(MAX_TABLES).map(|size| Table {
+            oid: size.oid,
+            schema: size.schema,
+            name: size.name,
+            owner: size.owner,
+            rows: size.rows,
+            table_bytes: size.table_bytes,
+            index_bytes: size.index_bytes,
+            indexes: size.indexes.into_iter().map(index).collect(),
+            ..Table::default()
+        });
+        let mut tables: Vec<Table> = tables.collect();
+        if let (TableFilter::One { .. }, [table]) = (filter, tables.as_mut_slice())
+            && let Some(structure) = self.server.table_structure(database, table.oid)?
+        {
+            let column = |(name, data_type, not_null)| TableColumn { name, data_type, not_null };
+            table.columns = structure.columns.into_iter().map(column).collect();
+            for (oid, keys) in structure.keys {
+                if let Some(index) = table.indexes.iter_mut().find(|index| index.oid == oid) {
+                    index.keys = keys;
+                }
+            }
+        }
+        Ok(Tables { databases, tables, table_count, total_bytes, ..Tables::default() })
+    }
+}

@@ -1,0 +1,143 @@
+//! Combines the status of all tiers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::store::LogLimit;
+use alluvium_cluster::Computes;
+use alluvium_compute::Compute;
+use alluvium_control::status::{
+    Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageReadsStatus, PageServerStatus, Role,
+    StatusSource,
+};
+use alluvium_failover::health::Assessment;
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
+use alluvium_session::Server;
+use alluvium_storage::BranchId;
+use alluvium_transport::secret::Secret;
+use async_trait::async_trait;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::activity;
+
+/// A tier that has not answered by then is left out.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// The time that the working set of the status covers.
+const WORKING_SET_WINDOW: Duration = Duration::from_secs(300);
+
+/// The branch that a process tells about.
+pub type Served = alluvium_failover::Served<Arc<Server>>;
+
+/// The tiers that a process runs or connects to.
+pub struct Tiers {
+    /// A compute changes its role, and its branch with it.
+    pub served: watch::Receiver<Served>,
+    pub pages: Option<Arc<dyn PageClient>>,
+    /// The problems reported by the page server in this process.
+    pub page_problems: Option<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
+    /// The directory of computes and the secret for asking the primary, in a process without a compute.
+    pub computes: Option<(Arc<Computes>, Secret)>,
+}
+
+impl Tiers {
+    /// Of a process that has no compute.
+    pub fn without_compute(log: Arc<dyn LogClient>) -> Tiers {
+        let served = Served::new(MAIN_BRANCH, log);
+        Tiers { served: watch::Sender::new(served).subscribe(), pages: None, page_problems: None, computes: None }
+    }
+
+    fn compute(&self) -> Option<Arc<Compute>> {
+        self.served.borrow().compute.clone()
+    }
+}
+
+#[async_trait]
+impl StatusSource for Tiers {
+    fn role(&self) -> (Role, Assignment) {
+        let Served { branch_name, instance, compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
+        let role = match compute {
+            Some(_) if is_draining => Role::Draining,
+            Some(compute) if compute.failure().is_some() => Role::None,
+            Some(compute) if compute.is_replica() => Role::Replica,
+            Some(compute) => {
+                compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue })
+            }
+            None if is_suspended => Role::Suspended,
+            None => Role::None,
+        };
+        (role, Assignment { branch: branch_name, instance })
+    }
+
+    fn lag_bytes(&self) -> u64 {
+        self.compute().map_or(0, |compute| compute.lag_bytes())
+    }
+
+    async fn status(&self) -> ClusterStatus {
+        let served = self.served.borrow().clone();
+        let of_primary = match (&served.server, &self.computes) {
+            (Some(server), _) => Some((activity::of(server), Vec::new())),
+            (None, Some((computes, secret))) => {
+                timeout(ANSWER_WITHIN, activity::of_primary(computes, secret)).await.ok().flatten()
+            }
+            _ => None,
+        };
+        let (activity, reasons_of_primary) = of_primary.unzip();
+        let mut found = Assessment::of(&served, self.pages.as_deref()).await;
+        found.problems.extend(self.page_problems.iter().flat_map(|problems| problems()));
+        // Only the primary knows that its writers are slowed or refused.
+        found.add_reported(reasons_of_primary.unwrap_or_default());
+        ClusterStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            healthy: found.problems.is_empty(),
+            reasons: [found.problems, found.warnings].concat(),
+            compute: served.compute.as_ref().map(|compute| compute_status(compute, served.branch)),
+            activity,
+            log: found.log.map(|log| LogStatus {
+                epoch: log.epoch.0,
+                first_lsn: log.first_lsn.to_string(),
+                durable_lsn: log.durable_lsn.to_string(),
+                kept_bytes: log.durable_lsn.0.saturating_sub(log.first_lsn.0),
+            }),
+            page_server: found.pages.map(|pages| PageServerStatus {
+                ingested_lsn: pages.ingested_lsn.to_string(),
+                durable_lsn: pages.durable_lsn.to_string(),
+                horizon_lsn: pages.horizon_lsn.to_string(),
+                ingest_lag_bytes: found.ingest_lag_bytes,
+                flush_lag_bytes: found.flush_lag_bytes,
+                layers: pages.layers,
+            }),
+            regional_standby: None,
+        }
+    }
+}
+
+fn compute_status(compute: &Compute, branch: BranchId) -> ComputeStatus {
+    let (applied, sealed, durable) = compute.positions();
+    let [memory, disk, cache_node, page_server] = compute.total_page_reads().pages;
+    ComputeStatus {
+        role: if compute.is_replica() { "READ_POOL" } else { "PRIMARY" }.to_owned(),
+        branch: branch.0,
+        applied_lsn: applied.to_string(),
+        sealed_lsn: sealed.to_string(),
+        durable_lsn: durable.to_string(),
+        unconfirmed_bytes: applied.0.saturating_sub(durable.0),
+        limits: compute.log_limits().iter().map(limit_status).collect(),
+        page_reads: PageReadsStatus { memory, disk, cache_node, page_server },
+        working_set_bytes: compute.working_set_bytes(WORKING_SET_WINDOW),
+    }
+}
+
+fn limit_status(limit: &LogLimit) -> LimitStatus {
+    LimitStatus {
+        component: limit.component.clone(),
+        reason: limit.reason.clone(),
+        lag_bytes: limit.lag_bytes,
+        limit_bytes: limit.limit_bytes,
+        // A microsecond a KiB is a millisecond a MiB, nearly.
+        delay_ms_per_mib: (limit.delay_us_per_kib * 1.024) as u64,
+    }
+}

@@ -1,0 +1,109 @@
+//! The commands that delete branches and restore points, list the deleted ones, bring them back and purge them.
+
+use alluvium_control::admin::percent_encoded;
+use alluvium_process::CommandError;
+use axum::http::Method;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use crate::api::{Api, list, short_name, short_time};
+use crate::output::{Consent, cell, table};
+
+/// A kind of thing that can be brought back.
+pub struct Collection {
+    /// Its name in the API.
+    path: &'static str,
+    /// Its command of `alluvium ctl`.
+    command: &'static str,
+    /// Its name in a sentence.
+    noun: &'static str,
+}
+
+pub const BRANCHES: Collection = Collection { path: "branches", command: "branch", noun: "branch" };
+pub const RESTORE_POINTS: Collection =
+    Collection { path: "restorePoints", command: "restore-point", noun: "restore point" };
+
+/// The arguments of `delete`.
+#[derive(Args)]
+pub struct DeleteArguments {
+    /// Its name.
+    name: String,
+    /// Delete it permanently, so that its space is freed and it cannot be brought back.
+    #[arg(long)]
+    purge: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// The commands for what has been deleted.
+#[derive(Subcommand)]
+pub enum DeletedCommand {
+    /// Lists the deleted and expired ones that can be brought back.
+    Deleted,
+    /// Brings back a deleted or expired one. It has no expiry time afterwards.
+    Undelete {
+        /// Its former name, or its id from the list of deleted ones.
+        name: String,
+        /// Its new name. Default: the former name.
+        #[arg(long = "as")]
+        new_name: Option<String>,
+    },
+    /// Removes a deleted or expired one permanently.
+    Purge {
+        /// Its former name, or its id from the list of deleted ones.
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+impl Collection {
+    /// Deletes a live one.
+    pub async fn delete(&self, arguments: DeleteArguments, api: &Api) -> Result<(), CommandError> {
+        let Collection { path, command, noun } = self;
+        let DeleteArguments { name, purge, consent } = arguments;
+        let effect = if purge { "This cannot be undone." } else { "It can be brought back until it is purged." };
+        consent.confirm_at_terminal(&format!("Delete {noun} {name}? {effect}"))?;
+        let path = format!("{path}/{}?purge={purge}", percent_encoded(&name));
+        let deleted = api.call(Method::DELETE, &path, Value::Null).await?;
+        eprintln!("{noun} {name} is deleted");
+        if !purge {
+            eprintln!("to undo this: alluvium ctl {command} undelete {name}");
+        }
+        api.output.finish(&deleted);
+        Ok(())
+    }
+
+    /// Runs a command for the deleted ones.
+    pub async fn run(&self, command: DeletedCommand, api: &Api) -> Result<(), CommandError> {
+        let noun = self.noun;
+        let all = format!("deleted/{}", self.path);
+        let result = match command {
+            DeletedCommand::Deleted => return api.show(&all, print).await,
+            DeletedCommand::Undelete { name, new_name } => {
+                let path = format!("{all}/{}:undelete", percent_encoded(&name));
+                let back = api.call(Method::POST, &path, json!({ "newName": new_name })).await?;
+                eprintln!("{noun} {} is back", short_name(&back));
+                back
+            }
+            DeletedCommand::Purge { name, consent } => {
+                consent.confirm(&format!("Purge the deleted {noun} {name}? This cannot be undone."))?;
+                let purged =
+                    api.call(Method::DELETE, &format!("{all}/{}", percent_encoded(&name)), Value::Null).await?;
+                eprintln!("{noun} {name} is purged");
+                purged
+            }
+        };
+        api.output.finish(&result);
+        Ok(())
+    }
+}
+
+fn print(found: &Value) {
+    let row = |deleted: &Value| {
+        let names = ["id", "formerName"].map(|field| cell(&deleted[field]));
+        let times = ["deleteTime", "purgeTime"].map(|field| short_time(deleted, field));
+        names.into_iter().chain(times).collect()
+    };
+    table(&["id", "name", "deleted", "kept until"], list(found, "deleted").iter().map(row));
+}

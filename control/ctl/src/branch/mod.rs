@@ -1,0 +1,300 @@
+//! `alluvium ctl branch`: creates, lists, restores and deletes branches.
+
+mod deleted;
+pub mod restore_point;
+pub mod retention;
+
+use std::time::Duration;
+
+use alluvium_control::admin::percent_encoded;
+use alluvium_process::{CommandError, Context, size};
+use alluvium_storage::Lsn;
+use axum::http::Method;
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use self::deleted::{DeleteArguments, DeletedCommand};
+use self::retention::{Limits, RetentionArguments};
+use super::api::{Api, list, short_name, short_time, text};
+use super::output::{Consent, cell, table};
+
+/// The option `--branch`.
+#[derive(Args)]
+pub struct OfBranch {
+    /// Branch name or number.
+    #[arg(long, default_value = "main")]
+    pub branch: String,
+}
+
+impl OfBranch {
+    /// The path of a resource below the branch.
+    pub fn path(&self, below: &str) -> String {
+        format!("{}{below}", path(&self.branch))
+    }
+}
+
+/// A point in a branch's history. Without any option: now.
+#[derive(Args)]
+#[group(multiple = false)]
+pub struct PointArguments {
+    /// Use the state at this LSN, such as 0/16B3748.
+    #[arg(long)]
+    at: Option<Lsn>,
+    /// Use the state at this time, such as 2026-11-20T14:00:00Z or the result of now().
+    #[arg(long)]
+    time: Option<Timestamp>,
+    /// Use the state this long ago, such as 5min.
+    #[arg(long, value_parser = size::parse_duration)]
+    ago: Option<Duration>,
+}
+
+impl PointArguments {
+    /// The fields `lsn` and `time` of a request.
+    pub fn fields(&self) -> Result<Value, CommandError> {
+        let earlier = self.ago.map(|ago| Timestamp::now().checked_sub(ago)).transpose()?;
+        let time = self.time.or(earlier).map(|time| time.to_string());
+        Ok(json!({ "lsn": self.at.map(|lsn| lsn.to_string()), "time": time }))
+    }
+}
+
+/// The field `ttl` of a request.
+pub fn ttl(time: Option<Duration>) -> Value {
+    time.map(|time| format!("{}s", time.as_secs().max(1))).into()
+}
+
+/// The commands of `alluvium ctl branch`.
+#[derive(Subcommand)]
+pub enum BranchCommand {
+    /// Creates a branch without copying data, and prints its connection string.
+    Create {
+        /// Branch name.
+        name: String,
+        /// Name or number of the parent branch. Default: main.
+        #[arg(long)]
+        parent: Option<String>,
+        #[command(flatten)]
+        point: PointArguments,
+        /// Use the state of this restore point.
+        #[arg(long, conflicts_with_all = ["parent", "at", "time", "ago"])]
+        restore_point: Option<String>,
+        /// Delete the branch after this time, such as 12h.
+        #[arg(long, value_parser = size::parse_duration)]
+        expires_in: Option<Duration>,
+    },
+    /// Lists the branches, and the earliest time to which each can be restored.
+    List,
+    /// Prints the connection string of a branch.
+    ConnectionString {
+        /// Branch name or number.
+        name: String,
+    },
+    /// Restores a branch in place. It keeps its address, its sessions end, and its former state is saved as another branch.
+    Restore {
+        /// Branch name.
+        name: String,
+        /// Take the state from this branch instead of its own history.
+        #[arg(long)]
+        from: Option<String>,
+        #[command(flatten)]
+        point: PointArguments,
+        /// Use the state of this restore point.
+        #[arg(long, conflicts_with_all = ["from", "at", "time", "ago"])]
+        restore_point: Option<String>,
+        /// Name of the branch that saves the former state. Default: NAME-before-NUMBER.
+        #[arg(long)]
+        save_as: Option<String>,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Sets the time after which a branch is deleted.
+    ExpireIn {
+        /// Branch name or number.
+        name: String,
+        /// Time from now, such as 12h. Without it, the branch never expires.
+        #[arg(value_parser = size::parse_duration)]
+        time: Option<Duration>,
+    },
+    /// Sets how much history a branch keeps, like `alluvium ctl retention --branch`. Without options, the retention of the database
+    /// applies again.
+    Retention {
+        /// Branch name or number.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Creates or renews a lease, which keeps the history from an LSN onward readable regardless of retention.
+    Lease {
+        /// Unique name of the lease.
+        name: String,
+        /// Oldest LSN to keep readable, such as 0/16B3748.
+        lsn: Lsn,
+        #[command(flatten)]
+        of: OfBranch,
+        /// Duration of the lease, such as 1h; at most one day.
+        #[arg(long = "for", default_value = "1h", value_parser = size::parse_duration)]
+        time: Duration,
+    },
+    /// Lists the leases of a branch, including those of restore points and long queries.
+    Leases(OfBranch),
+    /// Releases a lease.
+    Release {
+        /// Name of the lease.
+        name: String,
+        #[command(flatten)]
+        of: OfBranch,
+    },
+    /// Protects a branch against deletion, expiry and restore in place.
+    Protect {
+        /// Branch name or number.
+        name: String,
+    },
+    /// Ends the protection of a branch.
+    Unprotect {
+        /// Branch name or number.
+        name: String,
+    },
+    /// Deletes a branch with its restore points. It can be brought back for some days. Its descendants are not affected.
+    Delete(DeleteArguments),
+    #[command(flatten)]
+    Deleted(DeletedCommand),
+}
+
+fn path(name: &str) -> String {
+    format!("branches/{}", percent_encoded(name))
+}
+
+/// The state that a branch begins with: its LSN, and the time of that commit.
+fn reached(branch: &Value) -> String {
+    match branch["commitTime"].as_str() {
+        Some(time) => format!("{} (committed at {time})", text(branch, "lsn")),
+        None => text(branch, "lsn").to_string(),
+    }
+}
+
+/// Says what a restore in place does to the replication slots, subscriptions and jobs of a branch.
+async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
+    if is_undoing {
+        eprintln!(
+            "This undoes a restore. The slots, subscriptions and jobs of the saved branch go on; those made since do not."
+        );
+        return;
+    }
+    // Only `control` and `dev` list flows, and only those of a running primary. The general sentence holds without the list.
+    let found = api.get(&format!("{}/replication", path(name))).await.unwrap_or_default();
+    let stopping = list(&found, "flows").iter().filter(|flow| flow["kind"] != "import" && flow["state"] != "detached");
+    let stopping: Vec<String> = stopping.map(|flow| format!("{} {}", text(flow, "kind"), text(flow, "name"))).collect();
+    let listed = if stopping.is_empty() { String::new() } else { format!(": {}", stopping.join(", ")) };
+    eprintln!("Replication slots, subscriptions and jobs stop until this restore is undone{listed}.");
+}
+
+/// Runs one of them. Only a connection string or a list goes to standard output, so that scripts can use it.
+pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
+    let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
+    let result = match command {
+        BranchCommand::Create { name, parent, point, restore_point, expires_in } => {
+            let mut body = point.fields()?;
+            body["parent"] = parent.into();
+            body["restorePoint"] = restore_point.into();
+            body["ttl"] = ttl(expires_in);
+            let made = api.call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), body).await?;
+            let (number, parent) = (&made["number"], text(&made, "parent"));
+            eprintln!("branch {name} is number {number}, from {parent} at {}", reached(&made));
+            api.output.show(&made, |made| match made["connectionString"].as_str() {
+                Some(uri) => println!("{uri}"),
+                None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
+            });
+            return Ok(());
+        }
+        BranchCommand::List => return api.show("branches", print_branches).await,
+        BranchCommand::ConnectionString { name } => {
+            let found = api.get(&path(&name)).await?;
+            let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
+            let uri = found["connectionString"].as_str().context(unknown)?;
+            api.output.show(&found, |_| println!("{uri}"));
+            return Ok(());
+        }
+        BranchCommand::Restore { name, from, point, restore_point, save_as, consent } => {
+            let mut body = point.fields()?;
+            let is_present_state = body["lsn"].is_null() && body["time"].is_null();
+            let is_undoing = match from.as_ref().filter(|_| is_present_state) {
+                Some(from) => api.get(&path(from)).await?["formerName"] == name,
+                None => false,
+            };
+            warn_of_flows(api, &name, is_undoing).await;
+            body["source"] = from.into();
+            body["restorePoint"] = restore_point.into();
+            body["saveAs"] = save_as.into();
+            let effect = "Its sessions end, and its later commits remain only in the saved branch.";
+            consent.confirm(&format!("Restore branch {name}? {effect}"))?;
+            let done = api.call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
+            let (state, saved) = (reached(&done["branch"]), short_name(&done["saved"]));
+            let state = if is_undoing { "the saved state".to_owned() } else { state };
+            eprintln!("branch {name} is restored to {state}; its former state is the branch {saved}");
+            eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
+            done
+        }
+        BranchCommand::ExpireIn { name, time } => {
+            let changed = api.call(Method::PATCH, &path(&name), json!({ "ttl": ttl(time) })).await?;
+            match time {
+                Some(_) => eprintln!("branch {name} expires at {}", short_time(&changed, "expireTime")),
+                None => eprintln!("branch {name} does not expire"),
+            }
+            changed
+        }
+        BranchCommand::Retention { name, limits, consent } => {
+            return retention::run(RetentionArguments::of_branch(name, limits, consent), api).await;
+        }
+        BranchCommand::Lease { name, lsn, of, time } => {
+            let body = json!({ "lsn": lsn.to_string(), "ttl": ttl(Some(time)) });
+            let taken = api.call(Method::PUT, &lease_path(&of, &name), body).await?;
+            eprintln!("branch {} stays readable from {lsn} on until {}", of.branch, short_time(&taken, "expireTime"));
+            taken
+        }
+        BranchCommand::Protect { name } => {
+            let changed = api.call(Method::PUT, &format!("{}/protection", path(&name)), Value::Null).await?;
+            eprintln!("branch {name} is protected");
+            changed
+        }
+        BranchCommand::Unprotect { name } => {
+            let changed = api.call(Method::DELETE, &format!("{}/protection", path(&name)), Value::Null).await?;
+            eprintln!("branch {name} is no longer protected");
+            changed
+        }
+        BranchCommand::Leases(of) => return api.show(&of.path("/leases"), print_leases).await,
+        BranchCommand::Release { name, of } => {
+            let released = api.call(Method::DELETE, &lease_path(&of, &name), Value::Null).await?;
+            eprintln!("lease {name} is released");
+            released
+        }
+        BranchCommand::Delete(arguments) => return deleted::BRANCHES.delete(arguments, api).await,
+        BranchCommand::Deleted(command) => return deleted::BRANCHES.run(command, api).await,
+    };
+    api.output.finish(&result);
+    Ok(())
+}
+
+fn print_branches(found: &Value) {
+    let row = |branch: &Value| {
+        let [number, parent, at] = ["number", "parent", "lsn"].map(|field| cell(&branch[field]));
+        let [created, from, expires] =
+            ["createTime", "earliestRestoreTime", "expireTime"].map(|field| short_time(branch, field));
+        let end = if branch["state"] == "DELETING" {
+            "(being deleted)".to_owned()
+        } else if branch["protected"] == true {
+            "(protected)".to_owned()
+        } else {
+            expires
+        };
+        vec![number, short_name(branch).to_owned(), parent, at, created, from, end]
+    };
+    let headings = ["number", "name", "parent", "at", "created", "restorable from", "expires"];
+    table(&headings, list(found, "branches").iter().map(row));
+}
+
+fn print_leases(found: &Value) {
+    let row = |lease: &Value| vec![short_name(lease).to_owned(), cell(&lease["lsn"]), short_time(lease, "expireTime")];
+    table(&["name", "from", "expires"], list(found, "leases").iter().map(row));
+}

@@ -1,0 +1,279 @@
+//! The subcommands of `alluvium ctl` that show what the console shows. Each is one request to the admin API.
+
+mod indexes;
+mod print;
+
+use std::path::{Path, PathBuf};
+
+use alluvium_control::admin::percent_encoded;
+use alluvium_pageserver::cluster::agent::DEAD_AFTER;
+use alluvium_process::{CommandError, command_error, size};
+use axum::http::Method;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::api::{Api, text};
+use super::branch::OfBranch;
+use super::output::{fields, printable};
+
+/// Options of those that read the history.
+#[derive(Args)]
+pub struct OfHistory {
+    #[command(flatten)]
+    of: OfBranch,
+
+    /// Time range, from 1min to 6h.
+    #[arg(long, default_value = "1h", value_parser = size::parse_duration)]
+    last: std::time::Duration,
+
+    /// Show only this compute. Default: all computes of the branch.
+    #[arg(long)]
+    node: Option<String>,
+}
+
+/// Options of those that interrupt a session.
+#[derive(Args)]
+pub struct OfSession {
+    #[command(flatten)]
+    of: OfBranch,
+
+    /// PID of the session.
+    pid: u32,
+
+    /// Compute of the session, required if several have a session with that PID.
+    #[arg(long)]
+    node: Option<String>,
+}
+
+/// Options of `alluvium ctl sql`.
+#[derive(Args)]
+pub struct SqlArguments {
+    #[command(flatten)]
+    of: OfBranch,
+
+    /// The SQL statements.
+    sql: String,
+
+    #[command(flatten)]
+    login: LoginArguments,
+
+    /// Show the plan: `plan` only plans the statement, `analyze` runs it and rolls it back.
+    #[arg(long, value_parser = ["plan", "analyze"])]
+    explain: Option<String>,
+}
+
+/// Options of `alluvium ctl schema-diff`.
+#[derive(Args)]
+pub struct DiffArguments {
+    /// The branch to compare with, such as main.
+    base: String,
+
+    /// The branch whose changes are shown.
+    branch: String,
+
+    #[command(flatten)]
+    login: LoginArguments,
+
+    /// File with the role's password on the base, if it differs.
+    #[arg(long)]
+    base_password_file: Option<PathBuf>,
+}
+
+/// Options of those that log in to the database.
+#[derive(Args)]
+struct LoginArguments {
+    /// Database role.
+    #[arg(long, env = "PGUSER", default_value = "postgres")]
+    user: String,
+
+    /// File with the role's password. Default: the variable PGPASSWORD.
+    #[arg(long)]
+    password_file: Option<PathBuf>,
+
+    /// Database name.
+    #[arg(long, env = "PGDATABASE", default_value = "postgres")]
+    database: String,
+}
+
+impl LoginArguments {
+    /// The fields `user`, `password` and `database` of a request.
+    fn fields(&self) -> Result<Value, CommandError> {
+        let password = read_password(self.password_file.as_deref())?.or_else(|| std::env::var("PGPASSWORD").ok());
+        Ok(json!({ "user": self.user, "password": password, "database": self.database }))
+    }
+}
+
+fn read_password(file: Option<&Path>) -> Result<Option<String>, CommandError> {
+    let text = file.map(alluvium_process::tokens::read).transpose()?;
+    Ok(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()))
+}
+
+/// The subcommands.
+#[derive(Subcommand)]
+pub enum ConsoleCommand {
+    /// Shows all processes and problems, and fails if there is a problem.
+    Overview,
+    /// Lists the running processes with their versions and token fingerprints.
+    Processes,
+    /// Stops monitoring a process that was removed on purpose.
+    Forget {
+        /// Tier of the process.
+        #[arg(value_parser = ["compute", "cache", "pages", "compactor"])]
+        tier: String,
+        /// Name of the process.
+        name: String,
+    },
+    /// Lists recent events, oldest first.
+    Events {
+        /// Number of events, at most 500.
+        #[arg(long, default_value_t = 50)]
+        count: u32,
+    },
+    /// Shows the storage use of each branch and the state of each shard.
+    Storage,
+    /// Shows the connection strings of a branch.
+    Connection(OfBranch),
+    /// Lists the subscriptions, slots, jobs and imports of a branch, with their lag and errors.
+    Replication(OfBranch),
+    /// Lists the sessions of a branch.
+    Sessions(OfBranch),
+    /// Lists the locks that sessions hold or wait for.
+    Locks(OfBranch),
+    /// Cancels the running statement of a session.
+    Cancel(OfSession),
+    /// Ends a session, and rolls its transaction back.
+    Terminate(OfSession),
+    /// Lists the tables of a database with their sizes.
+    Tables {
+        #[command(flatten)]
+        of: OfBranch,
+        /// Database name.
+        #[arg(long, env = "PGDATABASE", default_value = "postgres")]
+        database: String,
+    },
+    /// Finds missing and unneeded indexes, and measures the gain of missing ones.
+    #[command(subcommand)]
+    Indexes(indexes::IndexCommand),
+    /// Lists the roles and databases of a branch.
+    Roles(OfBranch),
+    /// Shows how the schema of a branch differs from that of another.
+    SchemaDiff(DiffArguments),
+    /// Shows load by statement, wait event, role and client, and cache hit rates.
+    Insights(OfHistory),
+    /// Lists the recent changes of plans, or shows the plans of one statement.
+    Plans {
+        #[command(flatten)]
+        of: OfBranch,
+        /// The statement, as `ctl insights` prints it.
+        statement: Option<String>,
+        /// Database of the statement.
+        #[arg(long, env = "PGDATABASE", default_value = "postgres")]
+        database: String,
+    },
+    /// Summarizes each series of the console's charts.
+    Charts(OfHistory),
+    /// Runs SQL as a database role.
+    Sql(SqlArguments),
+}
+
+impl OfHistory {
+    fn path(&self, resource: &str) -> String {
+        let node = self.node.as_ref().map(|node| format!("&node={}", percent_encoded(node))).unwrap_or_default();
+        self.of.path(&format!("/{resource}?seconds={}{node}", self.last.as_secs()))
+    }
+}
+
+impl OfSession {
+    async fn signal(&self, api: &Api, verb: &str, print: fn(&Value)) -> Result<(), CommandError> {
+        let (path, body) = (self.of.path(&format!("/sessions:{verb}")), json!({ "pid": self.pid, "node": self.node }));
+        api.call(Method::POST, &path, body).await.map(|session| api.output.show(&session, print))
+    }
+}
+
+/// Runs one of the subcommands.
+pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), CommandError> {
+    match command {
+        ConsoleCommand::Overview => {
+            if api.in_process().is_some() {
+                // A page server is known to be gone only after its heartbeat has been watched for this long.
+                api.get("health").await?;
+                tokio::time::sleep(DEAD_AFTER).await;
+            }
+            let health = api.get("health").await?;
+            api.output.show(&health, print::health);
+            if health["state"] == "OK" { Ok(()) } else { Err(command_error!("the cluster has problems")) }
+        }
+        ConsoleCommand::Processes => {
+            api.show("processes", |found| {
+                fields(&found["processes"], &["tier", "name", "version", "protocol", "tokens"])
+            })
+            .await
+        }
+        ConsoleCommand::Forget { tier, name } => {
+            let path = format!("health/{tier}/{}", percent_encoded(&name));
+            api.change(Method::DELETE, &path, Value::Null, format!("{name} is no longer monitored")).await
+        }
+        ConsoleCommand::Events { count } => api.show(&format!("events?pageSize={count}"), print::events).await,
+        ConsoleCommand::Storage => api.show("storage", print::storage).await,
+        ConsoleCommand::Connection(of) => {
+            let mut found = if of.branch == "main" { api.get("endpoints").await? } else { json!({}) };
+            found["connectionString"] = api.get(&of.path("")).await?["connectionString"].take();
+            api.output.show(&found, print::connection);
+            Ok(())
+        }
+        ConsoleCommand::Replication(of) => api.show(&of.path("/replication"), print::flows).await,
+        ConsoleCommand::Sessions(of) => api.show(&of.path("/sessions"), print::sessions).await,
+        ConsoleCommand::Locks(of) => api.show(&of.path("/sessions"), print::locks).await,
+        ConsoleCommand::Cancel(session) => {
+            session
+                .signal(api, "cancel", |found| match found["state"] == "active" {
+                    true => println!("the statement of session {} is cancelled", found["pid"]),
+                    false => println!("session {} runs no statement; `ctl terminate` ends it", found["pid"]),
+                })
+                .await
+        }
+        ConsoleCommand::Terminate(session) => {
+            session.signal(api, "terminate", |found| println!("session {} is terminated", found["pid"])).await
+        }
+        ConsoleCommand::Tables { of, database } => {
+            api.show(&of.path(&format!("/tables?database={}", percent_encoded(&database))), print::tables).await
+        }
+        ConsoleCommand::Indexes(command) => indexes::run(command, api).await,
+        ConsoleCommand::Roles(of) => api.show(&of.path("/roles"), print::roles).await,
+        ConsoleCommand::SchemaDiff(arguments) => schema_diff(arguments, api).await,
+        ConsoleCommand::Plans { of, statement, database } => {
+            let one = statement
+                .map(|text| format!("?database={}&statement={}", percent_encoded(&database), percent_encoded(&text)));
+            api.show(&of.path(&format!("/plans{}", one.unwrap_or_default())), print::plans).await
+        }
+        ConsoleCommand::Insights(history) => api.show(&history.path("insights"), print::insights).await,
+        ConsoleCommand::Charts(history) => api.show(&history.path("charts"), print::charts).await,
+        ConsoleCommand::Sql(arguments) => sql(arguments, api).await,
+    }
+}
+
+async fn sql(arguments: SqlArguments, api: &Api) -> Result<(), CommandError> {
+    let SqlArguments { of, sql, login, explain } = arguments;
+    let mut body = login.fields()?;
+    (body["sql"], body["explain"]) = (json!(sql), json!(explain.map(|mode| mode.to_uppercase())));
+    let answer = api.call(Method::POST, &of.path("/sql"), body).await?;
+    api.output.show(&answer, print::sql);
+    check_failure(&answer)
+}
+
+async fn schema_diff(arguments: DiffArguments, api: &Api) -> Result<(), CommandError> {
+    let DiffArguments { base, branch, login, base_password_file } = arguments;
+    let base_password = read_password(base_password_file.as_deref())?;
+    let body = json!({ "base": base, "login": login.fields()?, "basePassword": base_password });
+    let answer = api.call(Method::POST, &OfBranch { branch }.path("/schema:diff"), body).await?;
+    check_failure(&answer)?;
+    api.output.show(&answer, print::schema_diff);
+    Ok(())
+}
+
+fn check_failure(answer: &Value) -> Result<(), CommandError> {
+    match &answer["failure"] {
+        Value::Null => Ok(()),
+        failure => Err(command_error!("{}: {}", text(failure, "sqlstate"), printable(text(failure, "message")))),
+    }
+}

@@ -1,0 +1,86 @@
+//! The key text and the key rings of this process, as the cluster's health and a rotation ask for them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use alluvium_cluster::health::processes::Process;
+use alluvium_cluster::key_hosts::{KeyHost, Publisher};
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_process::CommandError;
+use alluvium_storage::object::{KeyRing, ObjectError};
+use async_trait::async_trait;
+use parking_lot::Mutex;
+
+use super::encryption::EncryptionArguments;
+
+/// The interval at which a key file is read.
+const READ_FILE_EVERY: Duration = Duration::from_secs(10);
+/// The interval at which a key command is run. A key management service charges for each call.
+const RUN_COMMAND_EVERY: Duration = Duration::from_secs(60 * 60);
+/// A store that takes longer to show its ring is away. The ring then counts as it was last seen.
+const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+
+/// The key rings that a process has opened, with their places. Clones share them.
+#[derive(Clone, Default)]
+pub struct OpenRings(Arc<Mutex<Vec<(String, Weak<KeyRing>)>>>);
+
+impl OpenRings {
+    /// Adds a ring for as long as it is in use.
+    pub fn add(&self, place: &str, ring: &Arc<KeyRing>) {
+        let mut rings = self.0.lock();
+        rings.retain(|(_, known)| known.strong_count() > 0);
+        rings.push((place.to_owned(), Arc::downgrade(ring)));
+    }
+
+    fn in_use(&self) -> Vec<(String, Arc<KeyRing>)> {
+        self.0.lock().iter().filter_map(|(place, ring)| Some((place.clone(), ring.upgrade()?))).collect()
+    }
+}
+
+#[async_trait]
+impl KeyHost for EncryptionArguments {
+    fn read_every(&self) -> Duration {
+        if self.has_command() { RUN_COMMAND_EVERY } else { READ_FILE_EVERY }
+    }
+
+    async fn masters(&self) -> Result<Vec<String>, String> {
+        let arguments = self.clone();
+        let read = tokio::task::spawn_blocking(move || arguments.read_masters()).await;
+        let masters = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        Ok(masters.iter().flat_map(|masters| masters.fingerprints()).map(|name| name.to_string()).collect())
+    }
+
+    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, String> {
+        let mut masters = BTreeMap::new();
+        for (place, ring) in self.open_rings.in_use() {
+            if must_read
+                && let Ok(Err(refusal @ ObjectError::Url { .. })) =
+                    tokio::time::timeout(STORE_ANSWERS_WITHIN, ring.refresh()).await
+            {
+                return Err(refusal.to_string());
+            }
+            masters.extend(ring.status().map(|status| (place, status.master.to_string())));
+        }
+        Ok(masters)
+    }
+}
+
+impl EncryptionArguments {
+    /// Publishes the fingerprints of this process's keys for as long as it runs, if it has any. `tier` and `name` are those of its report.
+    pub fn publish(
+        &self,
+        log: Arc<dyn LogClient>,
+        metadata: Arc<dyn MetadataClient>,
+        tier: &str,
+        name: &str,
+    ) -> Result<(), CommandError> {
+        if EncryptionArguments::masters(self)?.is_none() {
+            return Ok(());
+        }
+        let process = Process { tier: tier.to_owned(), name: name.to_owned(), ..Process::default() };
+        let host = self.clone();
+        tokio::spawn(async move { Publisher { log: &*log, metadata: &*metadata, process, host: &host }.run().await });
+        Ok(())
+    }
+}

@@ -1,0 +1,22 @@
+//! The surroundings of every process of the program: its runtime, clock, signals, memory, local files and server log, and its
+//! clients of the other tiers.
+//!
+//! The cores take their environment from the caller, and this crate is the real one. It knows neither SQL nor the command line.
+
+mod cgroup;
+pub mod cluster;
+pub mod directory;
+pub mod disk;
+mod error;
+pub mod http;
+pub mod load;
+pub mod local_pages;
+pub mod memory;
+pub mod reload;
+pub mod server_log;
+pub mod shell;
+pub mod size;
+pub mod threads;
+pub mod tokens;
+
+pub use error::{CommandError, Context};
