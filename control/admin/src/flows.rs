@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_control::console::Flow;
+use alluvium_control::console::{Flow, FlowKind};
 use alluvium_decoding::slots::{Loss, SlotStatus};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::{ImportStatus, JobStatus, Server};
@@ -60,8 +60,8 @@ fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
     Ok(kinds.concat())
 }
 
-fn flow(kind: &str, database: String, name: String, state: &str) -> Flow {
-    Flow { kind: kind.to_owned(), database, name, state: state.to_owned(), ..Flow::default() }
+fn flow(kind: FlowKind, database: String, name: String, state: &str) -> Flow {
+    Flow { kind, database, name, state: state.to_owned(), ..Flow::default() }
 }
 
 fn subscription(database: String, status: SubscriptionStatus) -> Flow {
@@ -80,7 +80,7 @@ fn subscription(database: String, status: SubscriptionStatus) -> Flow {
         format!("SQLSTATE {}{table}{position}", last.error.code())
     });
     let lag_seconds = lag_us.filter(|_| !is_disabled).map(|lag_us| lag_us as f64 / 1e6);
-    Flow { detail, error, lag_seconds, ..flow("subscription", database, name, state.as_str()) }
+    Flow { detail, error, lag_seconds, ..flow(FlowKind::Subscription, database, name, state.as_str()) }
 }
 
 fn slot(database: String, status: SlotStatus) -> Flow {
@@ -95,7 +95,7 @@ fn slot(database: String, status: SlotStatus) -> Flow {
         retained_bytes: error.is_none().then_some(status.retained_bytes),
         safe_bytes: error.is_none().then_some(status.safe_bytes),
         error: error.map(str::to_owned),
-        ..flow("slot", database, status.name, state)
+        ..flow(FlowKind::Slot, database, status.name, state)
     }
 }
 
@@ -115,7 +115,7 @@ fn job(database: String, status: &JobStatus) -> Flow {
             status.schedule, status.succeeded, status.failed
         ),
         error: has_failed.then(|| "its last run ended with an error".to_owned()),
-        ..flow("job", database, name, state)
+        ..flow(FlowKind::Job, database, name, state)
     }
 }
 
@@ -123,6 +123,6 @@ fn import(status: ImportStatus) -> Flow {
     Flow {
         detail: if status.is_verified { "verified" } else { "not verified" }.to_owned(),
         error: status.has_failed.then(|| "its last command ended with an error".to_owned()),
-        ..flow("import", status.database, status.name, &status.step)
+        ..flow(FlowKind::Import, status.database, status.name, &status.step)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use alluvium_control::admin::{Access, ErrorBody, Scope, Token};
+use alluvium_control::admin::{Access, ErrorAnswer, ErrorBody, Scope, Token};
 use alluvium_control::console::Question;
 use alluvium_process::http;
 use alluvium_transport::secret::Secret;
@@ -59,10 +59,10 @@ pub async fn ask(secret: &Secret, address: &str, question: &Question) -> Result<
     let request = request.bearer_auth(signature(&secret.text(), body.as_bytes())).body(body);
     let (status, body) = http::send(request, MAX_ANSWER_BYTES).await.map_err(|error| unavailable(error.to_string()))?;
     let found: Value = serde_json::from_slice(&body).map_err(|_| unavailable("its response is not JSON".to_owned()))?;
-    let message = || found["error"]["message"].as_str().unwrap_or_default().to_owned();
+    let message = |found| serde_json::from_value(found).map(|ErrorAnswer { error }| error.message).unwrap_or_default();
     match status {
         StatusCode::OK => Ok(found),
-        StatusCode::NOT_FOUND => Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message())),
-        _ => Err(unavailable(message())),
+        StatusCode::NOT_FOUND => Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message(found))),
+        _ => Err(unavailable(message(found))),
     }
 }

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 /// Every tier that this process runs or talks to.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// Version of the program.
     pub version: String,
@@ -27,7 +27,7 @@ pub struct ClusterStatus {
 }
 
 /// The progress of a regional standby in the backups that it follows.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegionalStandbyStatus {
     /// `starting`, `following`, `stalled` or `promoted`.
     pub state: String,
@@ -43,7 +43,7 @@ pub struct RegionalStandbyStatus {
     pub replay_bytes: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComputeStatus {
     /// `PRIMARY` or `READ_POOL`.
     pub role: String,
@@ -66,7 +66,7 @@ pub struct ComputeStatus {
 }
 
 /// Pages read, by the tier that had them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageReadsStatus {
     /// From the compute's memory.
     pub memory: u64,
@@ -119,7 +119,7 @@ pub struct StatementStatus {
 }
 
 /// A log consumer that slows writers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitStatus {
     /// Its name.
     pub component: String,
@@ -134,7 +134,7 @@ pub struct LimitStatus {
 }
 
 /// The log of the branch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStatus {
     /// The highest writer generation granted.
     pub epoch: u64,
@@ -147,7 +147,7 @@ pub struct LogStatus {
 }
 
 /// The page server of the branch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageServerStatus {
     /// End of the log that it has read.
     pub ingested_lsn: String,

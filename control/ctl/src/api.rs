@@ -7,7 +7,7 @@ use std::time::Duration;
 use alluvium_admin::console::{ClusterTiers, Reach};
 use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
-use alluvium_control::admin::{Access, Admin};
+use alluvium_control::admin::{Access, Admin, Clusters, ErrorAnswer};
 use alluvium_failover::{Clients, follow_main};
 use alluvium_options::log::SecretOptions;
 use alluvium_options::remote::ClusterArguments;
@@ -18,11 +18,15 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode};
 use clap::{ArgMatches, Args, FromArgMatches};
+use futures::future::LocalBoxFuture;
 use reqwest::{Client, Url};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use super::output::Output;
+use crate::output::{Output, json_of};
+use crate::response::decode;
 
 /// The admin port of `alluvium dev`.
 const DEFAULT_API: &str = "http://127.0.0.1:8432";
@@ -117,6 +121,13 @@ impl Http {
     }
 }
 
+/// The decoded response to a request that is under way.
+type Response<'a, T> = LocalBoxFuture<'a, Result<T, CommandError>>;
+
+/// The response or the result that has no fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Empty {}
+
 enum Transport {
     Http(Http),
     InProcess(Router, Secret),
@@ -178,8 +189,8 @@ impl ApiArguments {
             return Ok(Api { transport, cluster: format!("/v1/clusters/{}", shell::CLUSTER), output });
         }
         let api = Api::over_http(&self.http, output)?;
-        let found = api.get("/v1/clusters").await?;
-        let name = found["clusters"][0]["name"].as_str().context("the admin API lists no cluster")?;
+        let found: Clusters = api.get("/v1/clusters").await?;
+        let name = &found.clusters.first().context("the admin API lists no cluster")?.name;
         Ok(Api { cluster: format!("/v1/{name}"), ..api })
     }
 }
@@ -205,32 +216,54 @@ impl Api {
         }
     }
 
-    /// Makes a request, without a body if that is null. A `path` without a leading slash lies below the cluster, and the empty one
+    /// Makes a request. The body `&()` stands for none. A `path` without a leading slash lies below the cluster, and the empty one
     /// is the cluster. A response that is an error gives its message.
-    pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, CommandError> {
-        self.call_within(RESPONSE_TIMEOUT, method, path, body).await
+    pub fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &impl Serialize) -> Response<'_, T> {
+        self.call_within(RESPONSE_TIMEOUT, method, path.to_owned(), json_of(body))
     }
 
-    /// A POST request that may read the whole database.
-    pub async fn scan(&self, path: &str, body: Value) -> Result<Value, CommandError> {
-        self.call_within(SCAN_TIMEOUT, Method::POST, path, body).await
+    /// Makes a POST request that may read the whole database.
+    pub fn scan<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Response<'_, T> {
+        self.call_within(SCAN_TIMEOUT, Method::POST, path.to_owned(), json_of(body))
     }
 
-    pub async fn get(&self, path: &str) -> Result<Value, CommandError> {
-        self.call(Method::GET, path, Value::Null).await
+    /// Gets a resource.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Response<'_, T> {
+        self.call(Method::GET, path, &())
     }
 
     /// Gets a resource and prints it.
-    pub async fn show(&self, path: &str, print: fn(&Value)) -> Result<(), CommandError> {
+    pub async fn show<T: Serialize + DeserializeOwned>(&self, path: &str, print: fn(&T)) -> Result<(), CommandError> {
         self.get(path).await.map(|found| self.output.show(&found, print))
     }
 
-    /// Makes a request, and prints the response or `message`.
-    pub async fn change(&self, method: Method, path: &str, body: Value, message: String) -> Result<(), CommandError> {
-        self.call(method, path, body).await.map(|done| self.output.show(&done, |_| println!("{message}")))
+    /// Makes a request, and prints `message`, or the response without looking into it.
+    pub async fn change(
+        &self,
+        method: Method,
+        path: &str,
+        body: &impl Serialize,
+        message: String,
+    ) -> Result<(), CommandError> {
+        let done: Value = self.call(method, path, body).await?;
+        self.output.show(&done, |_| println!("{message}"));
+        Ok(())
     }
 
-    async fn call_within(
+    fn call_within<T: DeserializeOwned>(
+        &self,
+        timeout: Duration,
+        method: Method,
+        path: String,
+        body: Value,
+    ) -> Response<'_, T> {
+        Box::pin(async move {
+            let response = self.exchange(timeout, method, &path, body).await?;
+            decode(&response).map_err(|error| unexpected(&path, error))
+        })
+    }
+
+    async fn exchange(
         &self,
         timeout: Duration,
         method: Method,
@@ -257,40 +290,31 @@ impl Api {
             .map_err(|_| command_error!("the response to {path} ({status}) is not JSON: {response:.200}"))?;
         match status.is_success() {
             true => Ok(found),
-            false => Err(CommandError::new(found["error"]["message"].as_str().unwrap_or(&response))),
+            false => Err(CommandError::new(
+                decode(&found).map_or(response.into_owned(), |ErrorAnswer { error }| error.message),
+            )),
         }
     }
 }
 
-/// A text field of a resource; empty if it is absent.
-pub fn text<'a>(resource: &'a Value, field: &str) -> &'a str {
-    resource[field].as_str().unwrap_or_default()
+fn unexpected(path: &str, error: serde_json::Error) -> CommandError {
+    CommandError::caused(format!("the response to {path:?} is not of this program's version"), error)
 }
 
-/// A list field of a resource; empty if it is absent.
-pub fn list<'a>(resource: &'a Value, field: &str) -> &'a [Value] {
-    resource[field].as_array().map_or(&[], Vec::as_slice)
+/// Returns the last part of a resource's name.
+pub fn short_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or_default()
 }
 
-/// An integer field of a resource; 0 if it is absent.
-pub fn count(resource: &Value, field: &str) -> u64 {
-    resource[field].as_u64().unwrap_or(0)
-}
-
-/// The last part of a resource's name.
-pub fn short_name(resource: &Value) -> &str {
-    text(resource, "name").rsplit('/').next().unwrap_or_default()
-}
-
-/// A time field of a resource, to the second.
-pub fn short_time(resource: &Value, field: &str) -> String {
-    let time = text(resource, field).parse::<jiff::Timestamp>();
+/// Returns a time of a resource to the second, or an empty text if the resource has none.
+pub fn short_time<'a>(time: impl Into<Option<&'a String>>) -> String {
+    let time = time.into().and_then(|time| time.parse::<jiff::Timestamp>().ok());
     time.map(|time| format!("{time:.0}")).unwrap_or_default()
 }
 
-/// The end of a line about a resource that may have a zone.
-pub fn zone_suffix(resource: &Value) -> String {
-    resource["zone"].as_str().filter(|zone| !zone.is_empty()).map(|zone| format!(", zone {zone}")).unwrap_or_default()
+/// Returns the end of a line about a resource that may have a zone.
+pub fn zone_suffix(zone: &str) -> String {
+    if zone.is_empty() { String::new() } else { format!(", zone {zone}") }
 }
 
 #[cfg(test)]
@@ -302,6 +326,6 @@ mod tests {
         let router = Router::new().fallback(|| async { vec![0_u8; MAX_RESPONSE_BYTES + 1] });
         let transport = Transport::InProcess(router, Secret::default());
         let api = Api { transport, cluster: String::new(), output: Output::default() };
-        assert_eq!(api.get("/large").await.unwrap_err().to_string(), "length limit exceeded");
+        assert_eq!(api.get::<Empty>("/large").await.unwrap_err().to_string(), "length limit exceeded");
     }
 }

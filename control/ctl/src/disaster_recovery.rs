@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_backup::{
     BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore,
 };
-use alluvium_control::admin::DisasterRecovery;
+use alluvium_control::admin::{DisasterRecovery, DisasterRecoveryRequest};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::time::WallTime;
 use alluvium_options::archive::StoreOptions;
@@ -21,11 +21,9 @@ use alluvium_process::{CommandError, Context, command_error, shell};
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use serde_json::json;
 
-use super::api;
-use super::api::{Api, HttpArguments, list};
-use super::output::{Consent, Output, with_progress};
+use crate::api::{Api, HttpArguments};
+use crate::output::{Consent, Output, with_progress};
 
 /// The options that the admin API lacks.
 const LOCAL_OPTIONS: &[&str] = &[
@@ -168,23 +166,24 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), CommandE
 async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<(), CommandError> {
     let api = Api::over_http(&arguments.http, output)?;
     let request = async |confirm: bool| {
-        let found = api.scan("/v1/clusters/-/disasterRecovery", json!({ "confirm": confirm })).await?;
-        for branch in list(&found, "branches") {
-            output.note(format!("Branch {} ends at {}.", api::text(branch, "name"), api::text(branch, "lsn")));
+        let found: DisasterRecovery =
+            api.scan("/v1/clusters/-/disasterRecovery", &DisasterRecoveryRequest { confirm }).await?;
+        for branch in &found.branches {
+            output.note(format!("Branch {} ends at {}.", branch.name, branch.lsn));
         }
-        output.note(format!("Commits and branches after {} are lost.", api::text(&found, "recoveryTime")));
+        output.note(format!("Commits and branches after {} are lost.", found.recovery_time));
         Ok::<_, CommandError>(found)
     };
     warn_of_flows(false, output);
     let mut outcome = request(arguments.consent.yes).await?;
-    if outcome["done"] == false && !arguments.dry_run {
+    if !outcome.done && !arguments.dry_run {
         arguments.consent.confirm(
             "The old cluster is fenced (permanently disabled), and other backups in its own store are \
                  lost. Restore?",
         )?;
         outcome = request(true).await?;
     }
-    if outcome["done"] == true {
+    if outcome.done {
         output.note("The store is restored. Log nodes with empty directories can now start from it.");
     }
     output.finish(&outcome);
@@ -264,7 +263,7 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
     } else {
         warn(&planned, &arguments, is_in_place, output);
         if arguments.dry_run {
-            output.finish(&json!(DisasterRecovery::of(&planned, false)));
+            output.finish(&DisasterRecovery::of(&planned, false));
             return Ok(());
         }
         arguments.consent.confirm("Restore?")?;
@@ -300,7 +299,7 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
     output.note(
         "The store is restored. Log nodes with empty directories, or `alluvium dev --store`, can now start from it.",
     );
-    output.finish(&json!(DisasterRecovery::of(&summary, true)));
+    output.finish(&DisasterRecovery::of(&summary, true));
     Ok(())
 }
 

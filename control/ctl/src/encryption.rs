@@ -19,10 +19,11 @@ use alluvium_process::cluster::Cluster;
 use alluvium_process::{CommandError, Context, command_error, shell, size};
 use alluvium_storage::object::KeyRing;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::output::{Output, fields};
+use crate::output::{Output, row, table};
 
 /// The time that `status` gives the running processes to answer. A key command may take half of it.
 const HOSTS_ANSWER_WITHIN: Duration = Duration::from_secs(60);
@@ -71,6 +72,28 @@ enum EncryptionCommand {
     },
 }
 
+/// One key ring in the command's result.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RingReport {
+    place: String,
+    master_key: Option<String>,
+    data_key: Option<u32>,
+    problem: Option<String>,
+}
+
+/// One running process in the command's result.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HostReport {
+    process: String,
+    /// The fingerprints of its master keys, with spaces between them.
+    master_keys: String,
+    /// The master key of each ring that it uses, by the ring's place.
+    rings: BTreeMap<String, String>,
+    problem: Option<String>,
+}
+
 /// The rings that this process reaches itself, with their places. All are opened before any is changed.
 async fn open_rings(arguments: &EncryptionCommandArguments) -> Result<Vec<(String, Arc<KeyRing>)>, CommandError> {
     let (s3, mut rings) = (&arguments.stores.s3, Vec::new());
@@ -116,7 +139,7 @@ async fn ask_hosts(
     cluster: &Cluster,
     next_master: Option<&String>,
     wait: Duration,
-) -> Result<Vec<Value>, CommandError> {
+) -> Result<Vec<HostReport>, CommandError> {
     let log = cluster.log()?;
     let question = key_hosts::ask(&*log).await?;
     let begun = Instant::now();
@@ -143,13 +166,18 @@ async fn ask_hosts(
         Some(_) if keys.failure.is_none() => None,
         _ => keys.fault(&log_masters),
     };
-    let row = |(host, keys): (&String, &HostKeys)| json!({ "process": host, "masterKeys": keys.masters.join(" "), "rings": keys.rings, "problem": problem(keys) });
+    let row = |(host, keys): (&String, &HostKeys)| HostReport {
+        process: host.clone(),
+        master_keys: keys.masters.join(" "),
+        rings: keys.rings.clone(),
+        problem: problem(keys),
+    };
     Ok(hosts.iter().map(row).collect())
 }
 
 /// The places of the rings that running processes use, and that are not wrapped by `master`.
-fn left_out(hosts: &[Value], master: &str) -> BTreeSet<String> {
-    let rings = hosts.iter().filter_map(|host| host["rings"].as_object()).flatten();
+fn left_out(hosts: &[HostReport], master: &str) -> BTreeSet<String> {
+    let rings = hosts.iter().flat_map(|host| &host.rings);
     rings.filter(|(_, wrapped_by)| *wrapped_by != master).map(|(place, _)| place.clone()).collect()
 }
 
@@ -172,9 +200,7 @@ pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Resul
     if let EncryptionCommand::Rotate { wait } = arguments.command {
         if let Some(cluster) = &cluster {
             let hosts = ask_hosts(cluster, Some(&master), wait).await?;
-            let unready = hosts
-                .iter()
-                .filter_map(|host| Some(format!("{} {}", host["process"].as_str()?, host["problem"].as_str()?)));
+            let unready = hosts.iter().filter_map(|host| Some(format!("{} {}", host.process, host.problem.as_ref()?)));
             let unready: Vec<String> = unready.collect();
             if !unready.is_empty() {
                 return Err(command_error!(
@@ -202,27 +228,34 @@ pub async fn run(arguments: EncryptionCommandArguments, output: Output) -> Resul
 
     let of_ring = |(place, ring): &(String, Arc<KeyRing>)| {
         let status = ring.status().expect("it has been read");
-        json!({ "place": place, "masterKey": status.master.to_string(), "dataKey": status.data_key, "problem": null })
+        RingReport {
+            place: place.clone(),
+            master_key: Some(status.master.to_string()),
+            data_key: Some(status.data_key),
+            problem: None,
+        }
     };
     let of_node = |(node, record): (&u64, &Option<LogKeys>)| {
         let (master, data_key) = record.as_ref().map(|record| (&record.master, record.data_key)).unzip();
         let problem = problem(record.as_ref(), rotation.as_ref());
-        json!({ "place": format!("log node {node}"), "masterKey": master, "dataKey": data_key, "problem": problem })
+        RingReport { place: format!("log node {node}"), master_key: master.cloned(), data_key, problem }
     };
-    let rows: Vec<Value> = rings.iter().map(of_ring).chain(nodes.iter().map(of_node)).collect();
-    let is_sound = rows.iter().all(|row| row["problem"].is_null());
+    let rows: Vec<RingReport> = rings.iter().map(of_ring).chain(nodes.iter().map(of_node)).collect();
+    let is_sound = rows.iter().all(|row| row.problem.is_none());
     let hosts = match &cluster {
         Some(cluster) if is_sound => ask_hosts(cluster, None, HOSTS_ANSWER_WITHIN).await?,
         _ => Vec::new(),
     };
-    output.show(&json!({ "keyRings": rows, "hosts": hosts }), |shown| {
-        fields(&shown["keyRings"], &["place", "masterKey", "dataKey", "problem"]);
+    output.show(&json!({ "keyRings": rows, "hosts": hosts }), |_| {
+        let lines = rows.iter().map(|ring| row![ring.place, ring.master_key, ring.data_key, ring.problem]);
+        table(&["place", "masterKey", "dataKey", "problem"], lines);
         if !hosts.is_empty() {
             println!();
-            fields(&shown["hosts"], &["process", "masterKeys", "problem"]);
+            let lines = hosts.iter().map(|host| row![host.process, host.master_keys, host.problem]);
+            table(&["process", "masterKeys", "problem"], lines);
         }
     });
-    if hosts.iter().any(|host| !host["problem"].is_null()) {
+    if hosts.iter().any(|host| host.problem.is_some()) {
         return Err(command_error!("a process could not start again with the keys that it has now"));
     }
     let left_out = left_out(&hosts, &master);

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_cluster::InstanceType;
+use alluvium_control::admin::{Cluster, InstanceResource, Instances, Node, OperationResource, percent_encoded};
 use alluvium_process::{CommandError, size};
 use axum::http::Method;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::api::{Api, list, short_name, text, zone_suffix};
 use super::branch::OfBranch;
-use super::output::table;
+use crate::api::{Api, short_name, zone_suffix};
+use crate::output::{cell, row, table};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -73,67 +74,89 @@ pub enum InstanceCommand {
 /// Runs one of them.
 pub async fn run(command: InstanceCommand, api: &Api) -> Result<(), CommandError> {
     // Zero stands for never.
-    let seconds = |time: Option<Duration>| time.map_or(0, |time| time.as_secs().clamp(1, u32::MAX.into()));
-    // The instance's name goes between the two parts of the path.
-    let (target, method, (before, after), body) = match command {
+    let seconds =
+        |time: Option<Duration>| time.map_or(0, |time| u32::try_from(time.as_secs()).unwrap_or(u32::MAX).max(1));
+    let path = |target: &Target| format!("instances/{}", percent_encoded(&target.name));
+    let order = |target: &Target, verb: &str| api.call(Method::POST, &format!("{}:{verb}", path(target)), &());
+    let (started, target) = match command {
         InstanceCommand::List => {
-            let (instances, cluster) = futures::try_join!(api.get("instances"), api.get(""))?;
-            api.output.show(&json!({ "instances": instances["instances"], "idleNodes": cluster["idleNodes"] }), print);
+            api.output.show(&Placement::read(api).await?, print);
             return Ok(());
         }
         InstanceCommand::Create { target, kind, of, nodes, suspend_after } => {
-            let body = json!({
-                "instanceType": kind.to_uppercase().replace('-', "_"),
-                "branch": of.branch,
-                "nodeCount": nodes,
-                "suspendTimeoutSeconds": seconds(suspend_after),
-            });
-            (target, Method::POST, ("?instanceId=", ""), body)
+            let body = InstanceResource {
+                instance_type: Some(if kind == "primary" { InstanceType::Primary } else { InstanceType::ReadPool }),
+                branch: Some(of.branch),
+                node_count: Some(nodes),
+                suspend_timeout_seconds: Some(seconds(suspend_after)),
+                ..InstanceResource::default()
+            };
+            (api.call(Method::POST, &format!("instances?instanceId={}", percent_encoded(&target.name)), &body), target)
         }
-        InstanceCommand::Scale { target, nodes } => (target, Method::PATCH, ("/", ""), json!({ "nodeCount": nodes })),
+        InstanceCommand::Scale { target, nodes } => {
+            let body = InstanceResource { node_count: Some(nodes), ..InstanceResource::default() };
+            (api.call(Method::PATCH, &path(&target), &body), target)
+        }
         InstanceCommand::SuspendAfter { target, time } => {
-            (target, Method::PATCH, ("/", ""), json!({ "suspendTimeoutSeconds": seconds(time) }))
+            let body = InstanceResource { suspend_timeout_seconds: Some(seconds(time)), ..InstanceResource::default() };
+            (api.call(Method::PATCH, &path(&target), &body), target)
         }
-        InstanceCommand::Switchover(target) => (target, Method::POST, ("/", ":switchover"), Value::Null),
-        InstanceCommand::Failover(target) => (target, Method::POST, ("/", ":failover"), Value::Null),
-        InstanceCommand::Restart(target) => (target, Method::POST, ("/", ":restart"), Value::Null),
-        InstanceCommand::Delete(target) => (target, Method::DELETE, ("/", ""), Value::Null),
+        InstanceCommand::Switchover(target) => (order(&target, "switchover"), target),
+        InstanceCommand::Failover(target) => (order(&target, "failover"), target),
+        InstanceCommand::Restart(target) => (order(&target, "restart"), target),
+        InstanceCommand::Delete(target) => (api.call(Method::DELETE, &path(&target), &()), target),
     };
-    let path = format!("instances{before}{}{after}", percent_encoded(&target.name));
-    let (mut operation, mut shown) = (api.call(method, &path, body).await?, String::new());
-    api.output.note(format!("started operation {}", short_name(&operation)));
-    while target.wait && operation["done"] != true {
-        let progress = &operation["metadata"];
-        if text(progress, "waitsFor") != shown {
-            shown = text(progress, "waitsFor").to_owned();
-            let (ready, wanted) = (&progress["readyNodes"], &progress["wantedNodes"]);
+    let mut operation: OperationResource = started.await?;
+    let mut shown = String::new();
+    api.output.note(format!("started operation {}", short_name(&operation.name)));
+    while target.wait && !operation.done {
+        let progress = &operation.metadata;
+        if progress.waits_for != shown {
+            shown = progress.waits_for.clone();
+            let (ready, wanted) = (&progress.ready_nodes, &progress.wanted_nodes);
             api.output.note(format!("{ready} of {wanted} nodes ready; waiting for {shown}"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        operation = api.get(&format!("/v1/{}", text(&operation, "name"))).await?;
+        operation = api.get(&format!("/v1/{}", operation.name)).await?;
     }
     api.output.finish(&operation);
-    match operation["error"]["message"].as_str() {
-        Some(error) => return Err(CommandError::new(error)),
-        None if operation["done"] == true => api.output.note("done"),
+    match operation.error {
+        Some(error) => return Err(CommandError::new(error.message)),
+        None if operation.done => api.output.note("done"),
         None => {}
     }
     Ok(())
 }
 
-/// Prints the fields `instances` and `idleNodes`.
-pub fn print(found: &Value) {
-    let nodes = |nodes: &[Value]| {
-        let node = |node| format!("{} ({}{})", text(node, "id"), text(node, "state").to_lowercase(), zone_suffix(node));
+/// All computes: those of each instance, and those of none.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Placement {
+    instances: Vec<InstanceResource>,
+    idle_nodes: Vec<Node>,
+}
+
+impl Placement {
+    /// Asks the API for both lists.
+    pub async fn read(api: &Api) -> Result<Placement, CommandError> {
+        let (listed, cluster) = futures::try_join!(api.get::<Instances>("instances"), api.get::<Cluster>(""))?;
+        Ok(Placement { instances: listed.instances, idle_nodes: cluster.idle_nodes })
+    }
+}
+
+/// Prints the instances and the idle nodes.
+pub fn print(found: &Placement) {
+    let nodes = |nodes: &[Node]| {
+        let node = |node: &Node| format!("{} ({}{})", node.id, node.state.to_lowercase(), zone_suffix(&node.zone));
         nodes.iter().map(node).collect::<Vec<_>>().join(", ")
     };
-    let row = |one: &Value| {
-        let kind = text(one, "instanceType").to_lowercase().replace('_', " ");
-        let ready = format!("{}/{}", one["readyNodes"], one["wantedNodes"]);
-        vec![short_name(one).to_owned(), kind, text(one, "branch").to_owned(), ready, nodes(list(one, "nodes"))]
+    let row = |one: &InstanceResource| {
+        let kind = cell(&one.instance_type).to_lowercase().replace('_', " ");
+        let ready = format!("{}/{}", one.ready_nodes, one.wanted_nodes);
+        row![short_name(&one.name), kind, one.branch, ready, nodes(&one.nodes)]
     };
-    table(&["instance", "type", "branch", "ready", "nodes"], list(found, "instances").iter().map(row));
-    if let idle @ [_, ..] = list(found, "idleNodes") {
-        println!("in no instance: {}", nodes(idle));
+    table(&["instance", "type", "branch", "ready", "nodes"], found.instances.iter().map(row));
+    if !found.idle_nodes.is_empty() {
+        println!("in no instance: {}", nodes(&found.idle_nodes));
     }
 }

@@ -1,6 +1,8 @@
 //! `alluvium ctl`: the command-line client of the admin API.
 //!
 //! [`arrange`] gives every command the options of the connection to the API, except for the few that do not use the API.
+//!
+//! Requests and responses are the API's own types, so a command that uses a renamed field does not compile.
 
 mod api;
 mod backup;
@@ -16,6 +18,7 @@ mod memory;
 mod output;
 mod region;
 mod repair;
+mod response;
 mod secrets;
 mod setup;
 mod shard;
@@ -23,6 +26,7 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 use std::fmt::Write as _;
 

@@ -1,12 +1,13 @@
 //! `alluvium ctl log`: the log service's nodes and its archive.
 
+use alluvium_control::admin::Archive;
+use alluvium_control::console::{LogNode, LogService, NewLogNode};
 use alluvium_process::CommandError;
 use axum::http::Method;
 use clap::Subcommand;
-use serde_json::{Value, json};
 
-use super::api::{Api, list, text};
-use super::output::{Consent, cell, fields, table};
+use crate::api::Api;
+use crate::output::{Consent, row, table};
 
 /// The commands of `alluvium ctl log`.
 #[derive(Subcommand)]
@@ -38,44 +39,52 @@ pub enum LogCommand {
 pub async fn run(command: LogCommand, api: &Api) -> Result<(), CommandError> {
     match command {
         LogCommand::Status => {
-            let log = api.get("log").await?;
-            log["nodesError"].as_str().map_or(Ok(()), |reason| Err(CommandError::new(reason)))?;
+            let log: LogService = api.get("log").await?;
+            if let Some(reason) = &log.nodes_error {
+                return Err(CommandError::new(reason));
+            }
             api.output.show(&log, print_nodes);
             Ok(())
         }
         LogCommand::Add { node_id, address } => {
             let message = format!("log node {node_id} is a member; it votes once it runs and has caught up");
-            api.change(Method::PUT, &format!("log/nodes/{node_id}"), json!({ "address": address }), message).await
+            api.change(Method::PUT, &format!("log/nodes/{node_id}"), &NewLogNode { address }, message).await
         }
         LogCommand::Remove { node_id } => {
             let message = format!("log node {node_id} is no longer a member");
-            api.change(Method::DELETE, &format!("log/nodes/{node_id}"), Value::Null, message).await
+            api.change(Method::DELETE, &format!("log/nodes/{node_id}"), &(), message).await
         }
         LogCommand::Archive => api.show("archive", print_archive).await,
         LogCommand::AbandonArchive(consent) => {
             consent.confirm_at_terminal("Abandon the archive? Disaster recovery and backups depend on it.")?;
-            api.change(Method::DELETE, "archive", Value::Null, "WAL is now removed without being archived".into()).await
+            api.change(Method::DELETE, "archive", &(), "WAL is now removed without being archived".into()).await
         }
     }
 }
 
-fn print_nodes(log: &Value) {
-    println!("term {}  committed {}  last {}", log["term"], log["committedIndex"], log["lastIndex"]);
-    let row = |node: &Value| {
-        let [role, state] = ["role", "state"].map(|field| text(node, field).to_lowercase());
-        let [id, address, lag, incarnation] = ["id", "address", "lagEntries", "incarnation"].map(|at| cell(&node[at]));
-        vec![id, address, role, lag, state, incarnation]
+fn print_nodes(log: &LogService) {
+    println!("term {}  committed {}  last {}", log.term, log.committed_index, log.last_index);
+    let row = |node: &LogNode| {
+        row![
+            node.id,
+            node.address,
+            node.role.to_lowercase(),
+            node.lag_entries,
+            node.state.to_lowercase(),
+            node.incarnation
+        ]
     };
-    table(&["node", "address", "role", "lag", "state", "incarnation"], list(log, "nodes").iter().map(row));
+    table(&["node", "address", "role", "lag", "state", "incarnation"], log.nodes.iter().map(row));
 }
 
-fn print_archive(archive: &Value) {
-    let Some(id) = archive["id"].as_str() else { return println!("the log is not archived") };
+fn print_archive(archive: &Archive) {
+    let Some(id) = archive.id.as_deref() else { return println!("the log is not archived") };
     println!("archive {id}");
-    if let Some(time) = archive["recoveryTime"].as_str() {
-        let lag = archive["lagSeconds"].as_f64().unwrap_or(0.0);
-        println!("timeline {}, restorable up to {time}, at most {lag:.1} s behind", archive["timeline"]);
+    if let Some(time) = archive.recovery_time.as_deref() {
+        let lag = archive.lag_seconds;
+        println!("timeline {}, restorable up to {time}, at most {lag:.1} s behind", archive.timeline);
     }
-    archive["problem"].as_str().inspect(|problem| println!("the archive is late: {problem}"));
-    fields(&archive["branches"], &["branch", "beginLsn", "endLsn", "durableLsn"]);
+    archive.problem.as_deref().inspect(|problem| println!("the archive is late: {problem}"));
+    let rows = archive.branches.iter().map(|log| row![log.branch, log.begin_lsn, log.end_lsn, log.durable_lsn]);
+    table(&["branch", "beginLsn", "endLsn", "durableLsn"], rows);
 }

@@ -1,13 +1,12 @@
 //! `alluvium ctl cache` and `alluvium ctl node`: cache nodes, and the memory of computes.
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{CacheNode, CacheNodes, Resize, percent_encoded};
 use alluvium_process::{CommandError, size};
 use axum::http::Method;
 use bytesize::ByteSize;
 use clap::Subcommand;
-use serde_json::{Value, json};
 
-use super::api::{Api, count, list, short_name, text, zone_suffix};
+use crate::api::{Api, short_name, zone_suffix};
 
 /// The commands of `alluvium ctl cache`.
 #[derive(Subcommand)]
@@ -43,10 +42,10 @@ pub enum NodeCommand {
 }
 
 /// One line about a cache node.
-pub fn describe(node: &Value) -> String {
-    let (used, size) = (count(node, "usedBytes") >> 20, count(node, "memoryBytes") >> 20);
-    let (zone, state) = (zone_suffix(node), if node["state"] == "GONE" { ", gone" } else { "" });
-    format!("{:<24} {:<24} {used} of {size} MiB{zone}{state}", short_name(node), text(node, "address"))
+pub fn describe(node: &CacheNode) -> String {
+    let (used, size) = (node.used_bytes >> 20, node.memory_bytes >> 20);
+    let (zone, state) = (zone_suffix(&node.zone), if node.state == "GONE" { ", gone" } else { "" });
+    format!("{:<24} {:<24} {used} of {size} MiB{zone}{state}", short_name(&node.name), node.address)
 }
 
 /// Runs a command of `alluvium ctl cache`.
@@ -54,19 +53,19 @@ pub async fn cache(command: CacheCommand, api: &Api) -> Result<(), CommandError>
     let path = |node: &str| format!("cacheNodes/{}", percent_encoded(node));
     match command {
         CacheCommand::List => {
-            api.show("cacheNodes", |found| match list(found, "cacheNodes") {
+            api.show("cacheNodes", |found: &CacheNodes| match found.cache_nodes.as_slice() {
                 [] => println!("there are no cache nodes; start one with `alluvium cache`"),
                 nodes => nodes.iter().for_each(|node| println!("{}", describe(node))),
             })
             .await
         }
         CacheCommand::Resize { node, memory } => {
-            let resized = api.call(Method::PATCH, &path(&node), json!({ "memoryBytes": memory })).await?;
+            let resized = api.call(Method::PATCH, &path(&node), &Resize { memory_bytes: memory }).await?;
             api.output.show(&resized, |node| println!("{}", describe(node)));
             Ok(())
         }
         CacheCommand::Remove { node } => {
-            api.change(Method::DELETE, &path(&node), Value::Null, format!("cache node {node} is removed")).await
+            api.change(Method::DELETE, &path(&node), &(), format!("cache node {node} is removed")).await
         }
     }
 }
@@ -75,5 +74,5 @@ pub async fn cache(command: CacheCommand, api: &Api) -> Result<(), CommandError>
 pub async fn node(NodeCommand::Resize { node, memory }: NodeCommand, api: &Api) -> Result<(), CommandError> {
     let (path, message) =
         (format!("nodes/{}", percent_encoded(&node)), format!("compute {node} has {}", ByteSize(memory)));
-    api.change(Method::PATCH, &path, json!({ "memoryBytes": memory }), message).await
+    api.change(Method::PATCH, &path, &Resize { memory_bytes: memory }, message).await
 }

@@ -8,6 +8,7 @@ use alluvium_backup::{BackupError, Progress};
 use alluvium_process::{CommandError, command_error};
 use bytesize::ByteSize;
 use clap::Args;
+use serde::Serialize;
 use serde_json::Value;
 
 /// Between two lines about progress.
@@ -23,12 +24,12 @@ pub struct Output {
 
 impl Output {
     /// Prints a command's result: as JSON, or by `print`.
-    pub fn show(self, result: &Value, print: impl FnOnce(&Value)) {
-        if self.json { println!("{result:#}") } else { print(result) }
+    pub fn show<T: Serialize>(self, result: &T, print: impl FnOnce(&T)) {
+        if self.json { println!("{:#}", json_of(result)) } else { print(result) }
     }
 
     /// Prints the result of a command whose messages have already described it.
-    pub fn finish(self, result: &Value) {
+    pub fn finish(self, result: &impl Serialize) {
         self.show(result, |_| ());
     }
 
@@ -43,23 +44,42 @@ pub fn printable(text: &str) -> String {
     text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
-/// A value as the cell of a table.
-pub fn cell(value: &Value) -> String {
+/// Converts a request or a result to JSON.
+pub fn json_of(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).expect("texts, numbers and lists are JSON")
+}
+
+/// Makes the row of a table: one [`cell`] for each argument.
+macro_rules! row {
+    ($($value:expr),+ $(,)?) => { vec![$($crate::output::cell(&$value)),+] };
+}
+pub(crate) use row;
+
+/// Returns a value as the cell of a table. `None` is empty, the items of a list have commas between them, and an enum has its name in the API.
+pub fn cell(value: &impl Serialize) -> String {
+    cell_of_json(&json_of(value))
+}
+
+fn cell_of_json(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
-        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
+        Value::Array(values) => values.iter().map(cell_of_json).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
 }
 
 /// A number of bytes with a unit.
-pub fn size(bytes: &Value) -> String {
-    ByteSize(bytes.as_f64().unwrap_or(0.0) as u64).to_string()
+pub fn size(bytes: u64) -> String {
+    ByteSize(bytes).to_string()
 }
 
 /// Prints aligned columns.
 pub fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+    print_table(headings, rows.collect());
+}
+
+fn print_table(headings: &[&str], rows: Vec<Vec<String>>) {
     let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
     let lines: Vec<Vec<String>> =
         [headings].into_iter().chain(rows).map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
@@ -72,13 +92,8 @@ pub fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
     }
 }
 
-/// Prints a table whose columns are fields of the rows.
-pub fn fields(rows: &Value, names: &[&str]) {
-    table(names, rows.as_array().into_iter().flatten().map(|row| names.iter().map(|name| cell(&row[*name])).collect()));
-}
-
 /// Prints a line about bytes that are done.
-pub fn show_progress(verb: &str, (done, total): (u64, u64)) {
+pub fn show_progress(verb: &str, done: u64, total: u64) {
     if let Some(percent) = (done.min(total) * 100).checked_div(total) {
         eprintln!("{verb} {} of {} ({percent}%)", ByteSize(done), ByteSize(total));
     }
@@ -94,7 +109,10 @@ pub async fn with_progress<T>(
     loop {
         match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
             Ok(outcome) => return outcome.map_err(CommandError::from),
-            Err(_) => show_progress(verb, progress.bytes()),
+            Err(_) => {
+                let (done, total) = progress.bytes();
+                show_progress(verb, done, total);
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use alluvium_backup::region::{Fencing, Promotion, Switchover};
 use alluvium_backup::{BackupError, BackupStore, Progress, Stores};
 use alluvium_cluster::check_address;
 use alluvium_control::admin::DisasterRecovery;
+use alluvium_control::status::{ClusterStatus, RegionalStandbyStatus};
 use alluvium_logstore::archive::LogState;
 use alluvium_options::backup::{BackupS3Arguments, open_backups};
 use alluvium_options::log::SecretOptions;
@@ -15,12 +16,13 @@ use alluvium_process::shell::{now, renewal};
 use alluvium_process::size::parse_duration;
 use alluvium_process::{CommandError, Context, command_error, shell};
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use tokio::time::timeout;
 
-use super::api::{Api, HttpArguments, list};
 use super::disaster_recovery::{describe, warn_of_flows};
-use super::output::{Consent, Output, cell, size, with_progress};
+use crate::api::{Api, HttpArguments};
+use crate::output::{Consent, Output, cell, size, with_progress};
 
 const FENCED: &str = "The old store is fenced. A cluster that still runs on it stops at its next recovery point.";
 const PROMOTED: &str =
@@ -118,26 +120,28 @@ pub struct SwitchoverArguments {
     force: bool,
 }
 
+/// The result of `ctl standby`.
+#[derive(Serialize)]
+struct StandbyReport {
+    #[serde(flatten)]
+    standby: RegionalStandbyStatus,
+    reasons: Vec<String>,
+}
+
 /// Prints the state of a regional standby.
 pub async fn status(arguments: &StatusArguments, output: Output) -> Result<(), CommandError> {
-    let found = Api::over_http(&arguments.http, output)?.get("/v1/status").await?;
-    let mut standby = found["regional_standby"].clone();
-    if standby.is_null() {
-        return Err(command_error!("--api is not a regional standby, or --token-file lacks its cluster token"));
-    }
-    standby["reasons"] = found["reasons"].clone();
-    output.show(&standby, |standby| {
-        println!("state          {}", cell(&standby["state"]));
-        println!("backup         {}", cell(&standby["backup"]));
-        println!("commits up to  {}", cell(&standby["recovery_time"]));
-        let remark = if standby["lag_is_measured"] == true { "" } else { " (estimated by wall clocks)" };
-        let lag = standby["lag_seconds"].as_f64().map(|lag| format!("{lag:.1} s{remark}"));
+    let found: ClusterStatus = Api::over_http(&arguments.http, output)?.get("/v1/status").await?;
+    let standby =
+        found.regional_standby.context("--api is not a regional standby, or --token-file lacks its cluster token")?;
+    output.show(&StandbyReport { standby, reasons: found.reasons }, |StandbyReport { standby, reasons }| {
+        println!("state          {}", cell(&standby.state));
+        println!("backup         {}", cell(&standby.backup));
+        println!("commits up to  {}", cell(&standby.recovery_time));
+        let remark = if standby.lag_is_measured { "" } else { " (estimated by wall clocks)" };
+        let lag = standby.lag_seconds.map(|lag| format!("{lag:.1} s{remark}"));
         println!("lag            {}", lag.as_deref().unwrap_or("unknown"));
-        println!("to replay      {}", size(&standby["replay_bytes"]));
-        list(standby, "reasons")
-            .iter()
-            .filter_map(Value::as_str)
-            .for_each(|reason| println!("problem        {reason}"));
+        println!("to replay      {}", size(standby.replay_bytes));
+        reasons.iter().for_each(|reason| println!("problem        {reason}"));
     });
     Ok(())
 }
@@ -170,7 +174,7 @@ async fn complete(promotion: Promotion, least: &LogState, output: Output) -> Res
     })?;
     describe(&summary, output);
     output.note(PROMOTED);
-    output.finish(&json!(DisasterRecovery::of(&summary, true)));
+    output.finish(&DisasterRecovery::of(&summary, true));
     Ok(())
 }
 

@@ -1,15 +1,17 @@
 //! `alluvium ctl repair`: has page servers repair damaged objects, and says what is lost.
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{Branches, percent_encoded};
+use alluvium_control::console::Repair;
 use alluvium_options::archive::StoreOptions;
 use alluvium_options::backup::BackupS3Arguments;
 use alluvium_pageserver::damage::STAGED_PREFIX;
 use alluvium_process::{CommandError, command_error};
 use alluvium_storage::object::{ObjectError, ObjectStore};
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use crate::api::{Api, list, short_name, text};
+use crate::api::{Api, short_name};
 use crate::output::printable;
 
 /// Settings of `alluvium ctl repair`.
@@ -35,22 +37,32 @@ pub struct RepairArguments {
     backup_s3: BackupS3Arguments,
 }
 
+/// The result for one branch. It has both an outcome and an error if damage is left.
+#[derive(Serialize)]
+struct BranchReport {
+    branch: String,
+    #[serde(flatten)]
+    outcome: Option<Repair>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
 /// Repairs. Fails if damage is left.
 pub async fn run(arguments: RepairArguments, api: &Api) -> Result<(), CommandError> {
     let branches = match &arguments.branch {
         Some(branch) => vec![branch.clone()],
         None => {
-            let listed = api.get("branches").await?;
-            let kept = list(&listed, "branches").iter().filter(|branch| branch["state"] != "DELETING");
-            kept.map(|branch| short_name(branch).to_owned()).collect()
+            let listed: Branches = api.get("branches").await?;
+            let kept = listed.branches.iter().filter(|branch| branch.state != "DELETING");
+            kept.map(|branch| short_name(&branch.name).to_owned()).collect()
         }
     };
     let (mut failures, mut results) = (Vec::new(), Vec::new());
     for branch in &branches {
-        let mut result = json!({ "branch": branch });
+        let mut result = BranchReport { branch: branch.clone(), outcome: None, error: None };
         if let Err(error) = repair(&arguments, api, branch, &mut result).await {
             failures.push(format!("branch {branch}: {error}"));
-            result["error"] = error.to_string().into();
+            result.error = Some(error.to_string());
         }
         results.push(result);
     }
@@ -58,43 +70,43 @@ pub async fn run(arguments: RepairArguments, api: &Api) -> Result<(), CommandErr
     if failures.is_empty() { Ok(()) } else { Err(CommandError::new(failures.join("\n"))) }
 }
 
-async fn repair(arguments: &RepairArguments, api: &Api, branch: &str, result: &mut Value) -> Result<(), CommandError> {
+async fn repair(
+    arguments: &RepairArguments,
+    api: &Api,
+    branch: &str,
+    result: &mut BranchReport,
+) -> Result<(), CommandError> {
     let path = format!("branches/{}/damage:repair", percent_encoded(branch));
-    let mut outcome = api.scan(&format!("{path}?scrub={}", u8::from(arguments.scrub)), Value::Null).await?;
-    let mut repaired: Vec<String> =
-        list(&outcome, "repaired").iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    let mut outcome: Repair = api.scan(&format!("{path}?scrub={}", u8::from(arguments.scrub)), &()).await?;
+    let mut repaired = std::mem::take(&mut outcome.repaired);
     if let Some(url) = &arguments.from {
         let backups = arguments.backup_s3.or(&arguments.stores.s3).open(url)?;
         let store = arguments.stores.open_checked().await?.objects;
         let mut staged = Vec::new();
         let again = async {
-            for key in
-                list(&outcome, "damaged").iter().map(|damage| text(damage, "object")).filter(|key| !key.is_empty())
-            {
+            for key in outcome.damaged.iter().map(|damage| &damage.object).filter(|key| !key.is_empty()) {
                 if stage(&backups, &store, key).await? {
                     staged.push(key.to_owned());
                 }
             }
-            api.scan(&path, Value::Null).await
+            api.scan(&path, &()).await
         };
         let again = again.await;
         for key in &staged {
             store.delete(&format!("{STAGED_PREFIX}{key}")).await?;
         }
         outcome = again?;
-        staged.retain(|key| list(&outcome, "damaged").iter().all(|damage| text(damage, "object") != key));
+        staged.retain(|key| outcome.damaged.iter().all(|damage| damage.object != *key));
         repaired.append(&mut staged);
     }
     repaired.iter().for_each(|key| api.output.note(format!("object {key} is repaired")));
-    let damaged = list(&outcome, "damaged");
-    (result["repaired"], result["damaged"]) = (repaired.into(), damaged.into());
+    let damaged = &result.outcome.insert(Repair { repaired, damaged: outcome.damaged }).damaged;
     if damaged.is_empty() {
         api.output.note(format!("Branch {branch} has no known damage."));
         return Ok(());
     }
-    damaged.iter().for_each(|damage| api.output.note(printable(text(damage, "message"))));
-    let mut lost: Vec<_> =
-        damaged.iter().flat_map(|damage| list(damage, "unreadable")).filter_map(Value::as_str).collect();
+    damaged.iter().for_each(|damage| api.output.note(printable(&damage.message)));
+    let mut lost: Vec<_> = damaged.iter().flat_map(|damage| &damage.unreadable).collect();
     lost.sort_unstable();
     lost.dedup();
     for name in lost {

@@ -1,13 +1,15 @@
 //! `alluvium ctl shard` and `alluvium ctl compactors`: the work of the page servers.
 
-use alluvium_process::{CommandError, command_error, size};
+use std::num::NonZeroU64;
+
+use alluvium_control::console::{Compaction, MoveRequest, Scrub, ScrubRequest, ShardScrub, Shards, Split};
+use alluvium_process::{CommandError, Context, command_error, size};
 use axum::http::Method;
 use clap::Subcommand;
-use serde_json::{Value, json};
 
-use super::api::{Api, count, list, text, zone_suffix};
 use super::branch::OfBranch;
-use super::output::{cell, size};
+use crate::api::{Api, zone_suffix};
+use crate::output::size;
 
 /// The commands of `alluvium ctl shard`.
 #[derive(Subcommand)]
@@ -44,67 +46,66 @@ pub async fn run(command: ShardCommand, api: &Api) -> Result<(), CommandError> {
     match command {
         ShardCommand::List => api.show("shards", print_shards).await,
         ShardCommand::Split(of) => {
-            let split = api.call(Method::POST, &of.path("/shards:split"), Value::Null).await?;
-            api.output.show(&split, |split| println!("branch {} has {} shards now", of.branch, split["shardCount"]));
+            let split: Split = api.call(Method::POST, &of.path("/shards:split"), &()).await?;
+            api.output.show(&split, |split| println!("branch {} has {} shards now", of.branch, split.shard_count));
             Ok(())
         }
         ShardCommand::Scrub { of, shard, pace } => {
-            let found = api.scan(&of.path("/shards:scrub"), json!({ "shard": shard, "bytesPerSecond": pace })).await?;
+            let bytes_per_second = NonZeroU64::new(pace).context("--pace must be at least 1")?;
+            let found: Scrub = api.scan(&of.path("/shards:scrub"), &ScrubRequest { shard, bytes_per_second }).await?;
             api.output.show(&found, print_scrub);
-            match list(&found, "shards").iter().map(|shard| count(shard, "errorCount")).sum::<u64>() {
+            match found.shards.iter().map(|shard| shard.error_count).sum::<u64>() {
                 0 => Ok(()),
                 errors => Err(command_error!("branch {} is damaged: {errors} errors", of.branch)),
             }
         }
         ShardCommand::Move { of, shard, to } => {
             let message = format!("shard {shard} of branch {} is moving to {to}", of.branch);
-            api.change(Method::POST, &of.path("/shards:move"), json!({ "shard": shard, "to": to }), message).await
+            api.change(Method::POST, &of.path("/shards:move"), &MoveRequest { shard, to }, message).await
         }
     }
 }
 
-fn print_shards(found: &Value) {
-    for server in list(found, "pageServers") {
-        println!("page server {:<24} at {}{}", text(server, "id"), text(server, "address"), zone_suffix(server));
+fn print_shards(found: &Shards) {
+    for server in &found.page_servers {
+        println!("page server {:<24} at {}{}", server.id, server.address, zone_suffix(&server.zone));
     }
-    for shard in list(found, "shards") {
-        let [branch, owner, to] = ["branch", "owner", "movingTo"].map(|field| text(shard, field));
-        let owner = if owner.is_empty() { "unassigned" } else { owner };
+    for shard in &found.shards {
+        let branch = &shard.branch;
+        let owner = if shard.owner.is_empty() { "unassigned" } else { &shard.owner };
+        let to = &shard.moving_to;
         let moving = if to.is_empty() { "" } else { ", moving to " };
-        let secondaries: String =
-            list(shard, "secondaries").iter().map(|id| format!(", secondary on {}", cell(id))).collect();
-        let dormant = if shard["dormant"] == true { ", dormant" } else { "" };
-        println!("branch {branch} shard {}: {owner}{moving}{to}{secondaries}{dormant}", shard["shard"]);
+        let secondaries: String = shard.secondaries.iter().map(|id| format!(", secondary on {id}")).collect();
+        let dormant = if shard.dormant { ", dormant" } else { "" };
+        println!("branch {branch} shard {}: {owner}{moving}{to}{secondaries}{dormant}", shard.shard);
     }
 }
 
-fn print_scrub(found: &Value) {
-    for shard in list(found, "shards") {
-        let [id, layers, pages, errors] = ["shard", "layers", "pages", "errorCount"].map(|field| count(shard, field));
-        println!("shard {id}: {layers} layers ({}), {pages} pages, {errors} errors", size(&shard["bytes"]));
-        list(shard, "errors").iter().for_each(|error| println!("  {}", cell(error)));
+fn print_scrub(found: &Scrub) {
+    for shard in &found.shards {
+        let ShardScrub { shard: id, layers, pages, error_count: errors, .. } = shard;
+        println!("shard {id}: {layers} layers ({}), {pages} pages, {errors} errors", size(shard.bytes));
+        shard.errors.iter().for_each(|error| println!("  {error}"));
     }
 }
 
 /// Prints the compactors and jobs of each page server.
-pub fn print_compactors(found: &Value) {
-    for server in list(found, "pageServers") {
-        let (id, compactors, jobs) = (text(server, "id"), list(server, "compactors"), list(server, "jobs"));
-        match server["error"].as_str() {
+pub fn print_compactors(found: &Compaction) {
+    for server in &found.page_servers {
+        let id = &server.id;
+        let compactors = &server.compactors;
+        let jobs = &server.jobs;
+        match server.error.as_deref() {
             Some(error) => println!("page server {id}: {error}"),
             None => println!("page server {id}: {} compactors, {} jobs", compactors.len(), jobs.len()),
         }
         for compactor in compactors {
-            println!("  compactor {} last seen {} ms ago", text(compactor, "name"), compactor["lastSeenMs"]);
+            println!("  compactor {} last seen {} ms ago", compactor.name, compactor.last_seen_ms);
         }
         for job in jobs {
-            let (kind, input, seconds) =
-                (text(job, "kind").to_lowercase(), size(&job["inputBytes"]), count(job, "ageMs") / 1000);
-            let compactor = job["compactor"].as_str().filter(|name| !name.is_empty()).unwrap_or("queued");
-            println!(
-                "  {kind} of branch {} shard {}, {input}, for {seconds} s: {compactor}",
-                job["branch"], job["shard"]
-            );
+            let (kind, input, seconds) = (job.kind.to_lowercase(), size(job.input_bytes), job.age_ms / 1000);
+            let compactor = if job.compactor.is_empty() { "queued" } else { &job.compactor };
+            println!("  {kind} of branch {} shard {}, {input}, for {seconds} s: {compactor}", job.branch, job.shard);
         }
     }
 }

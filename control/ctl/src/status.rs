@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use alluvium_control::admin::{Branch, Branches, CacheNode, CacheNodes, PageServer};
+use alluvium_control::console::{ClusterStorage, LogService, Shards};
 use alluvium_process::{CommandError, command_error};
 use axum::http::Method;
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use super::api::{Api, HttpArguments, count, list, short_name, text, zone_suffix};
-use super::output::Output;
+use super::instance::Placement;
 use super::{instance, memory};
+use crate::api::{Api, HttpArguments, short_name, zone_suffix};
+use crate::output::{Output, cell};
 
 /// A process that takes longer is unhealthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,77 +47,104 @@ pub async fn health(arguments: &HealthArguments, output: Output) -> Result<(), C
     }
 }
 
+/// The result of `ctl status`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    log: LogService,
+    page_servers: Vec<AskedServer>,
+    refusal: Option<String>,
+    damage: Vec<String>,
+    cache_nodes: Vec<CacheNode>,
+    branches: Vec<Branch>,
+    #[serde(flatten)]
+    computes: Placement,
+}
+
+/// A page server, with the number of its shards that have just answered.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AskedServer {
+    #[serde(flatten)]
+    server: PageServer,
+    answering_shards: usize,
+}
+
 /// Prints the status.
 pub async fn run(api: &Api) -> Result<(), CommandError> {
-    let paths = ["instances", "", "branches", "shards", "cacheNodes", "log", "storage"];
-    let mut found = futures::future::try_join_all(paths.map(|path| api.get(path))).await?;
-    let [instances, cluster, branches, shards, caches, log, storage] = &mut found[..] else { unreachable!() };
-    let owners = owners_of_answering_shards(shards, storage);
-    for server in shards["pageServers"].as_array_mut().into_iter().flatten() {
-        let answering = owners.iter().filter(|owner| **owner == server["id"]).count();
-        server["answeringShards"] = answering.into();
-    }
-    let status = json!({
-        "log": log,
-        "pageServers": shards["pageServers"],
-        "refusal": shards["refusal"],
-        "damage": shards["damage"],
-        "cacheNodes": caches["cacheNodes"],
-        "branches": branches["branches"],
-        "instances": instances["instances"],
-        "idleNodes": cluster["idleNodes"],
+    let (computes, branches, shards, caches, log, storage) = futures::try_join!(
+        Placement::read(api),
+        api.get::<Branches>("branches"),
+        api.get::<Shards>("shards"),
+        api.get::<CacheNodes>("cacheNodes"),
+        api.get::<LogService>("log"),
+        api.get::<ClusterStorage>("storage")
+    )?;
+    let owners = owners_of_answering_shards(&shards, &storage);
+    let page_servers = shards.page_servers.into_iter().map(|server| AskedServer {
+        answering_shards: owners.iter().filter(|owner| **owner == server.id).count(),
+        server,
     });
+    let status = Status {
+        log,
+        page_servers: page_servers.collect(),
+        refusal: shards.refusal,
+        damage: shards.damage,
+        cache_nodes: caches.cache_nodes,
+        branches: branches.branches,
+        computes,
+    };
     api.output.show(&status, print);
     Ok(())
 }
 
 /// One entry for each shard that has answered. The usage of a dormant shard comes from its record, and says nothing about its owner.
-fn owners_of_answering_shards(shards: &Value, storage: &Value) -> Vec<Value> {
-    let dormant = list(shards, "shards").iter().filter(|shard| shard["dormant"] == true);
-    let dormant: BTreeSet<_> = dormant.map(|shard| (text(shard, "branch"), count(shard, "shard"))).collect();
+fn owners_of_answering_shards(shards: &Shards, storage: &ClusterStorage) -> Vec<String> {
+    let dormant = shards.shards.iter().filter(|shard| shard.dormant);
+    let dormant: BTreeSet<_> = dormant.map(|shard| (&shard.branch, shard.shard)).collect();
     let mut owners = Vec::new();
-    for branch in list(storage, "branches") {
-        for shard in list(branch, "shards") {
-            if shard["state"] != "UNSERVED" && !dormant.contains(&(text(branch, "branch"), count(shard, "shard"))) {
-                owners.push(shard["owner"].clone());
+    for branch in &storage.branches {
+        for shard in &branch.shards {
+            if shard.state != "UNSERVED" && !dormant.contains(&(&branch.branch, shard.shard)) {
+                owners.push(shard.owner.clone());
             }
         }
     }
     owners
 }
 
-fn print(status: &Value) {
+fn print(status: &Status) {
     let item = |line: &str| println!("         {}", line.trim_end());
-    let log = &status["log"];
-    println!("log    epoch {}, durable up to {}", log["epoch"], text(log, "durableLsn"));
-    for node in list(log, "nodes") {
-        let (name, role) = (format!("node {}", node["id"]), text(node, "role").to_lowercase());
-        item(&format!("{name:<24} {:<24} {role}{}", text(node, "address"), zone_suffix(node)));
+    let log = &status.log;
+    println!("log    epoch {}, durable up to {}", log.epoch, log.durable_lsn);
+    for node in &log.nodes {
+        let (name, role) = (format!("node {}", node.id), node.role.to_lowercase());
+        item(&format!("{name:<24} {:<24} {role}{}", node.address, zone_suffix(&node.zone)));
     }
-    log["nodesError"].as_str().inspect(|error| item(&format!("the members are unknown: {error}")));
-    list(log, "warnings").iter().filter_map(Value::as_str).for_each(item);
-    println!("pages  {} servers", list(status, "pageServers").len());
-    status["refusal"].as_str().inspect(|reason| item(&format!("refused: {reason}")));
-    for server in list(status, "pageServers") {
-        let shards = format!("{} of {} shards answer", server["answeringShards"], server["shards"]);
-        let secondaries = match count(server, "secondaryShards") {
+    log.nodes_error.as_deref().inspect(|error| item(&format!("the members are unknown: {error}")));
+    log.warnings.iter().map(String::as_str).for_each(item);
+    println!("pages  {} servers", status.page_servers.len());
+    status.refusal.as_deref().inspect(|reason| item(&format!("refused: {reason}")));
+    for AskedServer { server, answering_shards } in &status.page_servers {
+        let shards = format!("{answering_shards} of {} shards answer", server.shards);
+        let secondaries = match server.secondary_shards {
             0 => String::new(),
             secondaries => format!(", {secondaries} secondaries"),
         };
-        let (id, address) = (text(server, "id"), text(server, "address"));
-        item(&format!("{id:<24} {address:<24} {shards}{secondaries}{}", zone_suffix(server)));
+        let PageServer { id, address, .. } = server;
+        item(&format!("{id:<24} {address:<24} {shards}{secondaries}{}", zone_suffix(&server.zone)));
     }
-    list(status, "damage").iter().filter_map(Value::as_str).for_each(item);
-    if let nodes @ [_, ..] = list(status, "cacheNodes") {
+    status.damage.iter().map(String::as_str).for_each(item);
+    if let nodes @ [_, ..] = status.cache_nodes.as_slice() {
         println!("cache  {} nodes", nodes.len());
         nodes.iter().for_each(|node| item(&memory::describe(node)));
     }
     println!("branches");
-    for branch in list(status, "branches") {
-        let from = branch["parent"].as_str().map(|parent| format!("from {parent} at {}", text(branch, "lsn")));
-        let state = if branch["state"] == "DELETING" { " (being deleted)" } else { "" };
-        item(&format!("{:<24} {}{state}", short_name(branch), from.unwrap_or_default()));
+    for branch in &status.branches {
+        let from = branch.parent.as_deref().map(|parent| format!("from {parent} at {}", cell(&branch.lsn)));
+        let state = if branch.state == "DELETING" { " (being deleted)" } else { "" };
+        item(&format!("{:<24} {}{state}", short_name(&branch.name), from.unwrap_or_default()));
     }
     println!();
-    instance::print(status);
+    instance::print(&status.computes);
 }

@@ -2,15 +2,14 @@
 
 use std::path::PathBuf;
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{Store, StoreRequest, Stores, percent_encoded};
 use alluvium_options::store::read_credentials;
 use alluvium_process::CommandError;
 use axum::http::Method;
 use clap::Subcommand;
-use serde_json::{Value, json};
 
-use super::api::{Api, list, short_name, short_time};
-use super::output::{Consent, cell, table};
+use crate::api::{Api, short_name, short_time};
+use crate::output::{Consent, row, table};
 
 /// The commands of `alluvium ctl store`.
 #[derive(Subcommand)]
@@ -49,21 +48,21 @@ pub async fn run(command: StoreCommand, api: &Api) -> Result<(), CommandError> {
     match command {
         StoreCommand::Add { name, url, credentials, endpoint, region } => {
             let credentials = read_credentials(&credentials)?;
-            let body = json!({ "url": url, "credentials": credentials, "endpoint": endpoint, "region": region });
-            api.change(Method::PUT, &path(&name), body, format!("store://{name} is {url}")).await
+            let message = format!("store://{name} is {url}");
+            let body = StoreRequest { url, endpoint, region, credentials };
+            api.change(Method::PUT, &path(&name), &body, message).await
         }
         StoreCommand::List => api.show("stores", print).await,
         StoreCommand::Remove { name, consent } => {
             consent.confirm_at_terminal(&format!("Remove store {name} and all privileges on it?"))?;
-            api.change(Method::DELETE, &path(&name), Value::Null, format!("store {name} is removed")).await
+            api.change(Method::DELETE, &path(&name), &(), format!("store {name} is removed")).await
         }
     }
 }
 
-fn print(found: &Value) {
-    let row = |store: &Value| {
-        let [url, endpoint, region] = ["url", "endpoint", "region"].map(|field| cell(&store[field]));
-        vec![short_name(store).to_owned(), url, endpoint, region, short_time(store, "createTime")]
+fn print(found: &Stores) {
+    let row = |store: &Store| {
+        row![short_name(&store.name), store.url, store.endpoint, store.region, short_time(&store.create_time)]
     };
-    table(&["name", "url", "endpoint", "region", "created"], list(found, "stores").iter().map(row));
+    table(&["name", "url", "endpoint", "region", "created"], found.stores.iter().map(row));
 }

@@ -6,176 +6,176 @@ use alluvium_backup::{
     BackupKind, BackupRecord, DeletedBackup, Job, JobKind, Listing, Removal, RetentionChange, Service, StandbyReport,
     Verification,
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::resource::time;
 
 /// A backup.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Backup)]
 pub struct BackupResource {
     /// `clusters/{cluster}/backups/{id}`
-    name: String,
+    pub name: String,
     /// The backup number.
-    id: u64,
+    pub id: u64,
     /// `ON_DEMAND` or `CONTINUOUS`.
     #[serde(rename = "type")]
-    kind: &'static str,
+    pub kind: String,
     /// The timeline of its recovery point. The timeline and the log index order backups; the times do not.
-    timeline: u32,
+    pub timeline: u32,
     /// The Raft index of its recovery point.
-    log_index: u64,
+    pub log_index: u64,
     /// The time from which its retention counts.
-    create_time: String,
+    pub create_time: String,
     /// The time up to which the backup has all commits, by the clock of the log's leader.
-    recovery_time: String,
+    pub recovery_time: String,
     /// The total size of its objects.
-    size_bytes: u64,
+    pub size_bytes: u64,
     /// The bytes that were copied for this backup. The rest is shared with earlier backups.
-    copied_bytes: u64,
+    pub copied_bytes: u64,
     /// The number of objects.
-    objects: u64,
+    pub objects: u64,
     /// The names of the first 100 branches in the backup.
-    branches: Vec<String>,
+    pub branches: Vec<String>,
     /// The number of all branches in the backup.
-    branch_count: u64,
+    pub branch_count: u64,
     /// Whether it is kept until it is released.
-    held: bool,
+    pub held: bool,
     /// Whether a verification, a restore or a repair has a lease on it.
-    in_use: bool,
+    pub in_use: bool,
 }
 
 /// A backup that is deleted or has expired, and can be brought back.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = DeletedBackup)]
-struct DeletedBackupResource {
+pub struct DeletedBackupResource {
     /// The backup.
-    backup: BackupResource,
+    pub backup: BackupResource,
     /// `EXPIRED` or `DELETED`.
-    reason: &'static str,
+    pub reason: String,
     /// The time until which it is kept. Absent until the next backup is complete, from which the seven days count.
     #[serde(skip_serializing_if = "Option::is_none")]
-    purge_time: Option<String>,
+    pub purge_time: Option<String>,
 }
 
 /// The outcome of a verification.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct BackupVerification {
+pub struct BackupVerification {
     /// The number of the backup.
-    backup_id: u64,
+    pub backup_id: u64,
     /// `SUCCEEDED` or `FAILED`.
-    state: &'static str,
+    pub state: String,
     /// The end time.
-    end_time: String,
+    pub end_time: String,
     /// The reason for the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    pub error: Option<String>,
 }
 
 /// A regional standby that `--standby-address` names.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct RegionalStandby {
+pub struct RegionalStandby {
     /// Its admin address.
-    address: String,
+    pub address: String,
     /// `STARTING`, `FOLLOWING`, `STALLED`, `PROMOTED` or `UNREACHABLE`.
-    state: String,
+    pub state: String,
     /// The number of the newest backup that it has read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    backup_id: Option<u64>,
+    pub backup_id: Option<u64>,
     /// The age of the oldest commit that it may lack. It also grows while the database is idle. Absent if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    lag_seconds: Option<f64>,
+    pub lag_seconds: Option<f64>,
     /// The log of that backup that it has not replayed.
-    replay_bytes: u64,
+    pub replay_bytes: u64,
     /// The reason why it needs attention.
     #[serde(skip_serializing_if = "Option::is_none")]
-    problem: Option<String>,
+    pub problem: Option<String>,
 }
 
 /// A running or finished backup or verification job of this process.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct BackupJob {
+pub struct BackupJob {
     /// `BACKUP`, `CONTINUOUS_BACKUP`, `VERIFY` or `SCHEDULED_VERIFY`.
-    kind: &'static str,
+    pub kind: String,
     /// `RUNNING`, `SUCCEEDED` or `FAILED`.
-    state: &'static str,
+    pub state: String,
     /// The number of the backup that the job has created or verifies.
     #[serde(skip_serializing_if = "Option::is_none")]
-    backup_id: Option<u64>,
+    pub backup_id: Option<u64>,
     /// Bytes that were copied or read.
-    done_bytes: u64,
+    pub done_bytes: u64,
     /// The total bytes. This can grow while the cluster writes.
-    total_bytes: u64,
+    pub total_bytes: u64,
     /// The start time.
-    start_time: String,
+    pub start_time: String,
     /// The end time.
     #[serde(skip_serializing_if = "Option::is_none")]
-    end_time: Option<String>,
+    pub end_time: Option<String>,
     /// The reason for the failure, which names damaged and missing objects.
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    pub error: Option<String>,
 }
 
 /// All backups.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Backups)]
 pub struct BackupsResource {
     /// The URL of the backup store. Absent if the process was started without `--backup-to`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    store: Option<String>,
+    pub store: Option<String>,
     /// Whether this process backs up every recovery point.
-    continuous: bool,
+    pub continuous: bool,
     /// The age at which backups expire. Absent until the database has a retention, which it gets with its first backup at the latest.
     #[serde(skip_serializing_if = "Option::is_none")]
-    retention_seconds: Option<u64>,
+    pub retention_seconds: Option<u64>,
     /// The `--backup-retention` of this process, if it differs from the retention and so has no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ignored_retention_seconds: Option<u64>,
+    pub ignored_retention_seconds: Option<u64>,
     /// With continuous backups: an upper bound on the age of the oldest change that no backup has.
     #[serde(skip_serializing_if = "Option::is_none")]
-    lag_seconds: Option<f64>,
+    pub lag_seconds: Option<f64>,
     /// The age of the newest backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    newest_age_seconds: Option<u64>,
+    pub newest_age_seconds: Option<u64>,
     /// The interval at which this process verifies the newest backup. Absent if it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
-    verify_interval_seconds: Option<u64>,
+    pub verify_interval_seconds: Option<u64>,
     /// The last verification by any process.
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_verification: Option<BackupVerification>,
+    pub last_verification: Option<BackupVerification>,
     /// The reason why the present encryption key does not open the backup store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_problem: Option<String>,
+    pub key_problem: Option<String>,
     /// The regional standbys that this process watches.
-    standbys: Vec<RegionalStandby>,
+    pub standbys: Vec<RegionalStandby>,
     /// The backups, newest first.
-    backups: Vec<BackupResource>,
+    pub backups: Vec<BackupResource>,
     /// The backups that can be brought back.
-    deleted_backups: Vec<DeletedBackupResource>,
+    pub deleted_backups: Vec<DeletedBackupResource>,
     /// The last job of each kind.
-    jobs: Vec<BackupJob>,
+    pub jobs: Vec<BackupJob>,
 }
 
 /// The effect of a new retention of backups.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetentionChange {
     /// Whether the new retention is stored.
-    done: bool,
+    pub done: bool,
     /// The new retention.
-    retention_seconds: u64,
+    pub retention_seconds: u64,
     /// The retention before. Absent if the database had none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    previous_retention_seconds: Option<u64>,
+    pub previous_retention_seconds: Option<u64>,
     /// The backups that expire with the next backup, newest first.
-    expiring_backups: Vec<BackupResource>,
+    pub expiring_backups: Vec<BackupResource>,
 }
 
 impl BackupResource {
@@ -187,7 +187,8 @@ impl BackupResource {
             kind: match record.kind {
                 BackupKind::OnDemand => "ON_DEMAND",
                 BackupKind::Continuous => "CONTINUOUS",
-            },
+            }
+            .to_owned(),
             timeline: record.position.timeline,
             log_index: record.position.index,
             create_time: time(record.created.to_unix_us()),
@@ -207,7 +208,7 @@ impl BackupVerification {
     fn of(verification: &Verification) -> BackupVerification {
         BackupVerification {
             backup_id: verification.backup,
-            state: if verification.failure.is_some() { "FAILED" } else { "SUCCEEDED" },
+            state: if verification.failure.is_some() { "FAILED" } else { "SUCCEEDED" }.to_owned(),
             end_time: time(verification.time.to_unix_us()),
             error: verification.failure.clone(),
         }
@@ -243,7 +244,16 @@ impl BackupJob {
         };
         let start_time = time(job.started.to_unix_us());
         let end_time = job.ended.as_ref().map(|(ended, _)| time(ended.to_unix_us()));
-        BackupJob { kind, state, backup_id: job.backup, done_bytes, total_bytes, start_time, end_time, error }
+        BackupJob {
+            kind: kind.to_owned(),
+            state: state.to_owned(),
+            backup_id: job.backup,
+            done_bytes,
+            total_bytes,
+            start_time,
+            end_time,
+            error,
+        }
     }
 }
 
@@ -257,7 +267,7 @@ impl BackupsResource {
         };
         let deleted = |deleted: &DeletedBackup| DeletedBackupResource {
             backup: backup(&deleted.record),
-            reason: if deleted.removal == Removal::Expired { "EXPIRED" } else { "DELETED" },
+            reason: if deleted.removal == Removal::Expired { "EXPIRED" } else { "DELETED" }.to_owned(),
             purge_time: deleted.kept_until.map(|until| time(until.to_unix_us())),
         };
         BackupsResource {

@@ -18,92 +18,92 @@ use super::resource::time;
 use super::{Admin, Answer, Scope, Shared, json, openapi};
 
 /// The state of the log's archive.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct Archive {
+pub struct Archive {
     /// `CURRENT`, `LATE`, or `OFF` if the log is not archived.
-    state: &'static str,
+    pub state: String,
     /// An upper bound on the age of the oldest commit that disaster recovery would lose.
-    lag_seconds: f64,
+    pub lag_seconds: f64,
     /// The lag beyond which the archive is late.
-    max_lag_seconds: f64,
+    pub max_lag_seconds: f64,
     /// The time up to which disaster recovery would keep commits.
     #[serde(skip_serializing_if = "Option::is_none")]
-    recovery_time: Option<String>,
+    pub recovery_time: Option<String>,
     /// The reason why the archive is late.
     #[serde(skip_serializing_if = "Option::is_none")]
-    problem: Option<String>,
+    pub problem: Option<String>,
     /// The timeline; 0 until the first disaster recovery.
-    timeline: u32,
+    pub timeline: u32,
     /// The time of the last disaster recovery.
     #[serde(skip_serializing_if = "Option::is_none")]
-    restore_time: Option<String>,
+    pub restore_time: Option<String>,
     /// The archive's ID. Absent if the log is not archived.
     #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<String>,
+    pub id: Option<String>,
     /// The archived log of each branch.
-    branches: Vec<ArchivedBranch>,
+    pub branches: Vec<ArchivedBranch>,
 }
 
 /// The archived log of a branch.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ArchivedBranch {
+pub struct ArchivedBranch {
     /// The branch number.
-    branch: u64,
+    pub branch: u64,
     /// The first archived LSN.
-    begin_lsn: String,
+    pub begin_lsn: String,
     /// The end of the archived log.
-    end_lsn: String,
+    pub end_lsn: String,
     /// The end of the durable log.
-    durable_lsn: String,
+    pub durable_lsn: String,
 }
 
 /// A request to change the retention of backups.
-#[derive(Default, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct BackupRetentionRequest {
+pub struct BackupRetentionRequest {
     /// The age at which backups expire, such as `604800s`.
-    retention: String,
+    pub retention: String,
     /// Must be true to change anything. Otherwise the response only reports which backups would expire.
     #[serde(default)]
-    confirm: bool,
+    pub confirm: bool,
 }
 
 /// A request for disaster recovery.
-#[derive(Default, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct DisasterRecoveryRequest {
+pub struct DisasterRecoveryRequest {
     /// Must be true to change anything. Otherwise the response only reports what would be lost.
     #[serde(default)]
-    confirm: bool,
+    pub confirm: bool,
 }
 
 /// The result of a disaster recovery.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DisasterRecovery {
     /// Whether the store is recovered, so that empty log nodes can start from it.
-    done: bool,
+    pub done: bool,
     /// Commits after this time are lost.
-    recovery_time: String,
+    pub recovery_time: String,
     /// The branches that are kept.
-    branches: Vec<RecoveredBranch>,
+    pub branches: Vec<RecoveredBranch>,
     /// The numbers of the branches that were created after `recoveryTime`, and are deleted.
-    lost_branches: Vec<u64>,
+    pub lost_branches: Vec<u64>,
 }
 
 /// A branch after disaster recovery.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct RecoveredBranch {
+pub struct RecoveredBranch {
     /// The branch name.
-    name: String,
+    pub name: String,
     /// The end of its log.
-    lsn: String,
+    pub lsn: String,
     /// The time of its last commit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_commit_time: Option<String>,
+    pub last_commit_time: Option<String>,
 }
 
 impl DisasterRecovery {
@@ -185,7 +185,8 @@ async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers:
             (None, _) => "OFF",
             (_, Some(_)) => "LATE",
             _ => "CURRENT",
-        },
+        }
+        .to_owned(),
         lag_seconds: status.lag.as_secs_f64(),
         max_lag_seconds: status.point.map_or(0.0, |point| point.max_lag_us as f64 / 1e6),
         recovery_time: status.point.and_then(|point| known(point.time.to_unix_us())),

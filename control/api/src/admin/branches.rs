@@ -26,28 +26,28 @@ use super::{Admin, Answer, Scope, json, openapi};
 pub(super) const MAIN: &str = "main";
 
 /// The target of a restore: `restorePoint`, or a point in the history of `source`.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct RestoreRequest {
+pub struct RestoreRequest {
     /// The branch whose history is used; by default the restored branch. Without `time` and `lsn`, its current state is used.
-    source: Option<String>,
+    pub source: Option<String>,
     /// A time in RFC 3339 format.
-    time: Option<String>,
+    pub time: Option<String>,
     /// An LSN, such as `0/16B3748`.
-    lsn: Option<String>,
+    pub lsn: Option<String>,
     /// The name of a restore point.
-    restore_point: Option<String>,
+    pub restore_point: Option<String>,
     /// The name of the branch that saves the former state; by default `NAME-before-NUMBER`.
-    save_as: Option<String>,
+    pub save_as: Option<String>,
 }
 
 /// The result of a restore in place.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Restored {
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Restored {
     /// The restored branch.
-    branch: Branch,
+    pub branch: Branch,
     /// The branch that holds the former state.
-    saved: Branch,
+    pub saved: Branch,
 }
 
 /// The last commit at or before a given time.

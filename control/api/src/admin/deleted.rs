@@ -16,42 +16,42 @@ use super::resource::time;
 use super::{Admin, Answer, Scope, Shared, json, openapi};
 
 /// A deleted or expired branch or restore point that can be brought back.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct DeletedResource {
+pub struct DeletedResource {
     /// `branch` or `restore point`.
-    kind: String,
+    pub kind: String,
     /// Its identifier among the deleted ones. That of a branch is its number.
-    id: String,
+    pub id: String,
     /// The name that it had.
-    former_name: String,
+    pub former_name: String,
     /// The number of the branch, or of the restore point's branch.
-    branch_number: u64,
+    pub branch_number: u64,
     /// The time of its deletion, or of the first start after a restore of the cluster. Empty just after such a restore.
-    delete_time: String,
+    pub delete_time: String,
     /// The time from which it is purged. Empty like `deleteTime`.
-    purge_time: String,
+    pub purge_time: String,
 }
 
 /// The deleted branches or restore points.
-#[derive(Serialize, ToSchema)]
-pub(super) struct DeletedResources {
-    deleted: Vec<DeletedResource>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct DeletedResources {
+    pub deleted: Vec<DeletedResource>,
 }
 
 /// The options for bringing back a branch or restore point.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct UndeleteRequest {
+pub struct UndeleteRequest {
     /// Its new name; by default the former one.
-    new_name: Option<String>,
+    pub new_name: Option<String>,
 }
 
 /// A branch or restore point that has been brought back.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Undeleted {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Undeleted {
     /// The resource's name, such as `clusters/{cluster}/branches/{branch}`.
-    name: String,
+    pub name: String,
 }
 
 impl DeletedResource {

@@ -12,7 +12,7 @@ use super::resource::Node;
 use super::{Answer, Scope, Shared, json, openapi};
 
 /// A process of `alluvium cache`, which holds a page cache for all computes. It joins the cluster when it starts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CacheNode {
     /// `clusters/{cluster}/cacheNodes/{node}`
@@ -20,7 +20,7 @@ pub struct CacheNode {
     /// The address for computes: host:port.
     pub address: String,
     /// The zone.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
     /// The size of the cache.
     pub memory_bytes: u64,
@@ -48,18 +48,18 @@ impl CacheNode {
 }
 
 /// Lists the cache nodes.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct CacheNodes {
-    cache_nodes: Vec<CacheNode>,
+pub struct CacheNodes {
+    pub cache_nodes: Vec<CacheNode>,
 }
 
 /// A request to resize a process.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Resize {
+pub struct Resize {
     /// The new size, at most the process's `--max-memory`.
-    memory_bytes: u64,
+    pub memory_bytes: u64,
 }
 
 fn refuse_parameters(query: Option<String>) -> Result<(), ErrorBody> {

@@ -34,20 +34,30 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
-pub use backup_resources::{BackupResource, BackupRetentionChange, BackupsResource};
-pub use backups::DisasterRecovery;
-pub use branches::{branch_option, percent_encoded};
+pub use backup_resources::{
+    BackupJob, BackupResource, BackupRetentionChange, BackupVerification, BackupsResource, DeletedBackupResource,
+    RegionalStandby,
+};
+pub use backups::{
+    Archive, ArchivedBranch, BackupRetentionRequest, DisasterRecovery, DisasterRecoveryRequest, RecoveredBranch,
+};
+pub use branches::{RestoreRequest, Restored, branch_option, percent_encoded};
+pub use deleted::{DeletedResource, DeletedResources, UndeleteRequest, Undeleted};
 pub use error::{ErrorAnswer, ErrorBody};
-pub use memory::CacheNode;
+pub use memory::{CacheNode, CacheNodes, Resize};
 pub(crate) use openapi::Failures;
-pub use openapi::document;
+pub use openapi::{Branches, Clusters, Instances, document};
+pub use processes::{RunningProcess, RunningProcesses};
 use query::Query;
 pub(crate) use query::decoded;
 pub use resource::{
-    Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource, PageServer,
-    ReadPoolConfig, Retention,
+    AutoScalingConfig, Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource,
+    PageServer, ReadPoolConfig, Retention,
 };
+pub use restore_points::{RestorePoint, RestorePoints};
+pub use retention::{Lease, Leases, LostHistory, RetentionChange, RetentionEffect, RetentionPolicy};
 use serde::Serialize;
+pub use stores::{Store, StoreRequest, Stores};
 
 /// Page that shows the OpenAPI document.
 const REFERENCE: &str = include_str!("reference.html");

@@ -1,6 +1,6 @@
 //! The OpenAPI document, made from the handlers.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::{IntoResponses, Modify, OpenApi, ToSchema};
 
@@ -8,21 +8,21 @@ use super::error::ErrorAnswer;
 use super::resource::{Branch, Cluster, InstanceResource, OperationResource};
 
 /// All clusters.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Clusters {
-    pub(super) clusters: Vec<Cluster>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Clusters {
+    pub clusters: Vec<Cluster>,
 }
 
 /// All instances.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Instances {
-    pub(super) instances: Vec<InstanceResource>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Instances {
+    pub instances: Vec<InstanceResource>,
 }
 
 /// All branches.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Branches {
-    pub(super) branches: Vec<Branch>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Branches {
+    pub branches: Vec<Branch>,
 }
 
 /// The last operations.

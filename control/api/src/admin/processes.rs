@@ -3,34 +3,34 @@
 use alluvium_cluster::health::events::Event;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::query::Query;
 use super::{Answer, Scope, Shared, json, openapi};
 
 /// A running process.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RunningProcess {
+pub struct RunningProcess {
     /// `log`, `pages`, `compactor`, `cache`, `compute`, `control` or `dev`.
-    tier: String,
+    pub tier: String,
     /// The process name, unique within the tier.
-    name: String,
+    pub name: String,
     /// The program version; empty until the process has reported it.
-    version: String,
+    pub version: String,
     /// The range of internal protocol versions that the process supports, such as `1-1`.
-    protocol: String,
+    pub protocol: String,
     /// Fingerprints of the cluster tokens that the process accepts. It sends the first.
-    tokens: Vec<String>,
+    pub tokens: Vec<String>,
     /// The seconds by which its clock is ahead of the log's, or behind if negative. A difference of up to five is shown as 0.
-    clock_offset_seconds: i64,
+    pub clock_offset_seconds: i64,
 }
 
 /// All running processes.
-#[derive(Serialize, ToSchema)]
-pub(super) struct RunningProcesses {
-    processes: Vec<RunningProcess>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct RunningProcesses {
+    pub processes: Vec<RunningProcess>,
 }
 
 /// Lists the processes that have reported in the last two seconds, with their versions and tokens.

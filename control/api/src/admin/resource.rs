@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use super::error::ErrorBody;
 
 /// A cluster: one log service, its page servers, and the computes that use them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Cluster {
     /// `clusters/{cluster}`
@@ -26,7 +26,7 @@ pub struct Cluster {
 }
 
 /// A page server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PageServer {
     /// The page server ID.
@@ -36,7 +36,7 @@ pub struct PageServer {
     /// The number of shards that are assigned to it, over all branches.
     pub shards: usize,
     /// The zone.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
     /// The number of shards of other zones of which it has a read-only copy.
     pub secondary_shards: usize,
@@ -65,9 +65,9 @@ impl PageServer {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Retention {
     /// The amount of log.
-    pub(super) bytes: Option<u64>,
+    pub bytes: Option<u64>,
     /// Time in seconds, such as `604800s`.
-    pub(super) time: Option<String>,
+    pub time: Option<String>,
 }
 
 impl Retention {
@@ -259,7 +259,7 @@ pub struct Node {
 impl Eq for Node {}
 
 /// A long-running operation on an instance.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Operation)]
 pub struct OperationResource {
@@ -278,7 +278,7 @@ pub struct OperationResource {
 }
 
 /// The target and progress of an operation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationMetadata {
     /// The start time, in RFC 3339 format.
@@ -296,7 +296,7 @@ pub struct OperationMetadata {
     /// The number of nodes that must reach it.
     pub wanted_nodes: usize,
     /// The condition that the operation is waiting for.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub waits_for: String,
 }
 

@@ -18,33 +18,33 @@ use super::{Answer, Scope, Shared, json, openapi};
 /// ignored in requests.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct RestorePoint {
+pub struct RestorePoint {
     /// Output. `clusters/{cluster}/restorePoints/{restorePoint}`
-    name: String,
+    pub name: String,
     /// The branch; `main` by default. After a restore in place, this is the branch that holds the former state.
     #[serde(skip_serializing_if = "Option::is_none")]
-    branch: Option<String>,
+    pub branch: Option<String>,
     /// The LSN. Without this and `time`, the end of the durable log.
     #[serde(skip_serializing_if = "Option::is_none")]
-    lsn: Option<String>,
+    pub lsn: Option<String>,
     /// The point in time, in RFC 3339 format.
     #[serde(skip_serializing_if = "Option::is_none")]
-    time: Option<String>,
+    pub time: Option<String>,
     /// The time at which the restore point is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
-    expire_time: Option<String>,
+    pub expire_time: Option<String>,
     /// Input only. The time until expiry, such as `3600s`, instead of `expireTime`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ttl: Option<String>,
+    pub ttl: Option<String>,
     /// Output. The creation time.
-    create_time: String,
+    pub create_time: String,
 }
 
 /// Lists the restore points.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RestorePoints {
-    restore_points: Vec<RestorePoint>,
+pub struct RestorePoints {
+    pub restore_points: Vec<RestorePoint>,
 }
 
 impl RestorePoint {

@@ -21,23 +21,23 @@ use super::{Answer, Scope, Shared, json, openapi};
 /// in requests.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct Lease {
+pub struct Lease {
     /// Output. `clusters/{cluster}/branches/{branch}/leases/{lease}`
-    name: String,
+    pub name: String,
     /// The oldest LSN that stays readable, such as `0/16B3748`.
-    lsn: String,
+    pub lsn: String,
     /// The expiry time in RFC 3339 format, at most one day ahead. Only the lease of a restore point can lack one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    expire_time: Option<String>,
+    pub expire_time: Option<String>,
     /// Input only. The time until expiry, such as `3600s`, instead of `expireTime`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ttl: Option<String>,
+    pub ttl: Option<String>,
 }
 
 /// The leases of a branch.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Leases {
-    leases: Vec<Lease>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Leases {
+    pub leases: Vec<Lease>,
 }
 
 impl Lease {
@@ -52,57 +52,57 @@ impl Lease {
 }
 
 /// The stored policy for history and deletions. History is removed only when it exceeds both `bytes` and `time`.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RetentionPolicy {
+pub struct RetentionPolicy {
     /// The amount of log for which history is kept.
-    bytes: u64,
+    pub bytes: u64,
     /// The time for which history is kept, such as `604800s`.
-    time: String,
+    pub time: String,
     /// The time for which a deleted or expired branch or restore point can be brought back.
-    keep_deleted: String,
+    pub keep_deleted: String,
     /// The source of the database's policy: `DEFAULT`, `OPTION` of a page server, or `COMMAND`.
-    origin: String,
+    pub origin: String,
 }
 
 /// A change of the policy. The values that it does not give stay as they are.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct RetentionChange {
+pub struct RetentionChange {
     /// The branch that gets a retention of its own. Without it, the policy of the database is changed.
-    branch: Option<String>,
+    pub branch: Option<String>,
     /// Give the branch the retention of the database again.
-    inherit: bool,
+    pub inherit: bool,
     /// The amount of log for which history is kept.
-    bytes: Option<u64>,
+    pub bytes: Option<u64>,
     /// The time for which history is kept, such as `604800s`.
-    time: Option<String>,
+    pub time: Option<String>,
     /// The time for which a deleted or expired branch or restore point can be brought back. A branch has no value of its own.
-    keep_deleted: Option<String>,
+    pub keep_deleted: Option<String>,
 }
 
 /// The effect of a change of the policy.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct RetentionEffect {
+pub struct RetentionEffect {
     /// The policy that applies afterwards, to the database or to the branch.
-    policy: RetentionPolicy,
+    pub policy: RetentionPolicy,
     /// The branches that may lose history which they have now.
-    lost_history: Vec<LostHistory>,
+    pub lost_history: Vec<LostHistory>,
     /// The deleted branches and restore points that are purged.
-    purged: Vec<DeletedResource>,
+    pub purged: Vec<DeletedResource>,
 }
 
 /// History that a change gives up. Leases, restore points and a retention in bytes may keep some of it.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct LostHistory {
+pub struct LostHistory {
     /// The branch's name, or the number of a deleted branch.
-    branch: String,
+    pub branch: String,
     /// The time of its oldest state. It is looked up for twenty branches at most.
-    earliest_time: Option<String>,
+    pub earliest_time: Option<String>,
     /// The time from which its history is still kept.
-    kept_from_time: String,
+    pub kept_from_time: String,
 }
 
 impl RetentionPolicy {

@@ -14,42 +14,42 @@ use super::resource::time;
 use super::{Answer, Scope, Shared, json, openapi};
 
 /// A bucket that COPY reads and writes by name.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Store {
+pub struct Store {
     /// `clusters/{cluster}/stores/{store}`
-    name: String,
+    pub name: String,
     /// The bucket and the prefix.
-    url: String,
+    pub url: String,
     /// The address of the service, unless it is the provider's.
     #[serde(skip_serializing_if = "Option::is_none")]
-    endpoint: Option<String>,
+    pub endpoint: Option<String>,
     /// The region of an S3 bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
-    region: Option<String>,
+    pub region: Option<String>,
     /// The creation time.
-    create_time: String,
+    pub create_time: String,
 }
 
 /// The definition of a named store.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct StoreRequest {
+pub struct StoreRequest {
     /// `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`
-    url: String,
+    pub url: String,
     /// The address of the service, unless it is the provider's.
-    endpoint: Option<String>,
+    pub endpoint: Option<String>,
     /// The region of an S3 bucket.
-    region: Option<String>,
+    pub region: Option<String>,
     /// The text of the credentials file. No response contains it.
-    credentials: String,
+    pub credentials: String,
 }
 
 /// The named stores.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Stores {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Stores {
     /// The stores, by name.
-    stores: Vec<Store>,
+    pub stores: Vec<Store>,
 }
 
 impl Store {

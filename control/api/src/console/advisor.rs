@@ -142,13 +142,13 @@ pub struct UnneededIndex {
 }
 
 /// The indexes to verify.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct VerifyRequest {
+pub struct VerifyRequest {
     /// The database; postgres by default.
-    database: Option<String>,
+    pub database: Option<String>,
     /// The IDs of 1 to 64 missing indexes, which are built and measured together.
-    ids: Vec<String>,
+    pub ids: Vec<String>,
 }
 
 /// The measured effect of some indexes.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::drawing::{self, Chart, Frame, Series, Unit};
@@ -41,17 +41,17 @@ const NAMES: [&str; 15] = [
 ];
 
 /// Charts for one time range.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Charts {
+pub struct Charts {
     /// The end of the first step, in RFC 3339 format.
-    start_time: String,
+    pub start_time: String,
     /// The time from one value to the next.
-    step_seconds: u64,
+    pub step_seconds: u64,
     /// Pixels between the left and right edges of a drawing and its first and last values.
-    margins: Vec<u32>,
+    pub margins: Vec<u32>,
     /// The charts.
-    charts: Vec<Chart>,
+    pub charts: Vec<Chart>,
 }
 
 /// The intervals of each step.

@@ -9,7 +9,7 @@ use alluvium_storage::object::finding::Outcome;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use futures::future::join_all;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
@@ -38,23 +38,23 @@ pub(super) struct Lookup {
 }
 
 /// The outcome of a repair.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Repair {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Repair {
     /// The keys of the objects that were repaired.
-    repaired: Vec<String>,
+    pub repaired: Vec<String>,
     /// The remaining damage.
-    damaged: Vec<Damage>,
+    pub damaged: Vec<Damage>,
 }
 
 /// A damaged object without an intact copy.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Damage {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Damage {
     /// The key in the object store.
-    object: String,
+    pub object: String,
     /// A description.
-    message: String,
+    pub message: String,
     /// The tables and indexes with pages that cannot be read.
-    unreadable: Vec<String>,
+    pub unreadable: Vec<String>,
 }
 
 fn key_of(object: &DamagedObject) -> (String, bool) {

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use plotters::prelude::*;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::ErrorBody;
@@ -15,9 +15,9 @@ pub(super) const MARGINS: [u32; 2] = [62, 18];
 const GREY: RGBColor = RGBColor(0x84, 0x8d, 0x9a);
 
 /// The unit of a chart's values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(super) enum Unit {
+pub enum Unit {
     Count,
     PerSecond,
     Milliseconds,
@@ -27,33 +27,33 @@ pub(super) enum Unit {
 }
 
 /// One line or area of a chart.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Series {
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Series {
     /// The series name.
-    pub(super) name: String,
+    pub name: String,
     /// The colour in the drawing, as 0xRRGGBB.
-    pub(super) color: u32,
+    pub color: u32,
     /// A value for each step; null where there is no history.
-    pub(super) values: Vec<Option<f64>>,
+    pub values: Vec<Option<f64>>,
 }
 
 /// One chart.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Chart {
+pub struct Chart {
     /// The chart's name in the parameter `charts`.
-    pub(super) name: String,
+    pub name: String,
     /// The title.
-    pub(super) title: String,
+    pub title: String,
     /// The unit of its values.
-    pub(super) unit: Unit,
+    pub unit: Unit,
     /// Whether the series add up to a total.
-    pub(super) stacked: bool,
+    pub stacked: bool,
     /// The series.
-    pub(super) series: Vec<Series>,
+    pub series: Vec<Series>,
     /// The drawing, with axes and without a legend, if `width` was given.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) svg: Option<String>,
+    pub svg: Option<String>,
 }
 
 /// The size and the time axis of a drawing.

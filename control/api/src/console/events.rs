@@ -3,7 +3,7 @@
 use alluvium_cluster::health::events::{MAX_EVENTS, Severity};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::parameters::Parameters;
@@ -11,27 +11,27 @@ use super::{Answer, Shared, time_text};
 use crate::admin::{Failures, Scope, json};
 
 /// An entry of the cluster's event log.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Event {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Event {
     /// The time, in RFC 3339 format.
-    time: String,
+    pub time: String,
     /// `INFO`, `WARNING` or `ERROR`.
     #[schema(value_type = String)]
-    severity: Severity,
+    pub severity: Severity,
     /// The kind of event, such as `primary.failover`.
-    kind: String,
+    pub kind: String,
     /// The branch, instance or node that it concerns.
-    subject: String,
+    pub subject: String,
     /// A description.
-    message: String,
+    pub message: String,
     /// The cause: the address and token of a caller of this API, or a process, with the policy that it followed in parentheses.
-    actor: String,
+    pub actor: String,
 }
 
 /// Events, the newest first.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Events {
-    events: Vec<Event>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Events {
+    pub events: Vec<Event>,
 }
 
 /// Lists the last 500 events: failovers, operations, problems and their resolution, branches and backups. Events persist across

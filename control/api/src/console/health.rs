@@ -6,7 +6,7 @@ use alluvium_cluster::health::events::Severity;
 use alluvium_cluster::health::{self, MISSING, Tier};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
@@ -17,43 +17,43 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// The health of the cluster.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Health {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Health {
     /// `OK` if every expected process runs and there is no problem; `ERROR` if clients are not served; otherwise `WARNING`.
-    state: String,
+    pub state: String,
     /// The problems, the most severe first.
-    problems: Vec<Problem>,
+    pub problems: Vec<Problem>,
     /// The processes that run or are expected.
-    processes: Vec<ProcessHealth>,
+    pub processes: Vec<ProcessHealth>,
 }
 
 /// A condition that needs an operator's attention.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Problem {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Problem {
     /// `WARNING` or `ERROR`.
     #[schema(value_type = String)]
-    severity: Severity,
+    pub severity: Severity,
     /// The kind of problem, which is also the kind of its event.
-    kind: String,
+    pub kind: String,
     /// A description.
-    message: String,
+    pub message: String,
     /// The recommended action.
-    advice: String,
+    pub advice: String,
 }
 
 /// The state of one process.
-#[derive(Serialize, ToSchema)]
-pub(super) struct ProcessHealth {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ProcessHealth {
     /// `compute`, `cache`, `pages`, `compactor` or `log`.
-    tier: String,
+    pub tier: String,
     /// The process name, unique within the tier.
-    id: String,
+    pub id: String,
     /// The address, if it is known.
-    address: String,
+    pub address: String,
     /// The role, or `MISSING`.
-    state: String,
+    pub state: String,
     /// Additional information, such as the instance or the lag.
-    detail: String,
+    pub detail: String,
 }
 
 impl Console {

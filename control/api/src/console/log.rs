@@ -12,54 +12,54 @@ use super::{Answer, Shared, invalid};
 use crate::admin::{Failures, Scope, json};
 
 /// The log service.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct LogService {
+pub struct LogService {
     /// The epoch of the primary of `main`.
-    epoch: u64,
+    pub epoch: u64,
     /// The end of the durable log of `main`.
-    durable_lsn: String,
+    pub durable_lsn: String,
     /// The Raft term.
-    term: u64,
+    pub term: u64,
     /// The index of the last committed Raft entry.
-    committed_index: u64,
+    pub committed_index: u64,
     /// The index of the last entry in the leader's Raft log.
-    last_index: u64,
+    pub last_index: u64,
     /// The members, as the leader sees them.
-    nodes: Vec<LogNode>,
+    pub nodes: Vec<LogNode>,
     /// The reason why the members are unknown. The three Raft fields are 0 then.
     #[serde(skip_serializing_if = "Option::is_none")]
-    nodes_error: Option<String>,
+    pub nodes_error: Option<String>,
     /// Unreachable nodes, full disks, and zones whose loss would stop commits.
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// A member of the log service.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct LogNode {
+pub struct LogNode {
     /// The node ID.
-    id: u64,
+    pub id: u64,
     /// The address: host:port.
-    address: String,
+    pub address: String,
     /// `LEADER`, `VOTER`, `LEARNER`, or `ABSENT` until the node has joined.
-    role: String,
+    pub role: String,
     /// `ACTIVE`, or `SILENT` if the leader has not heard from it within an election timeout.
-    state: &'static str,
+    pub state: String,
     /// Raft entries that it is behind the leader.
-    lag_entries: u64,
+    pub lag_entries: u64,
     /// A hexadecimal ID that changes when the node loses its disk.
-    incarnation: String,
+    pub incarnation: String,
     /// The zone; empty if it has none.
-    zone: String,
+    pub zone: String,
 }
 
 /// A log node to add.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewLogNode {
+pub struct NewLogNode {
     /// The address at which it listens: host:port.
-    address: String,
+    pub address: String,
 }
 
 /// Returns the state of the log service and of each of its nodes.
@@ -86,7 +86,7 @@ pub(super) async fn get_log(State(console): Shared, Path(cluster): Path<String>,
         id: node.node_id,
         address: node.address,
         role: node.role.to_uppercase(),
-        state: if node.is_active { "ACTIVE" } else { "SILENT" },
+        state: if node.is_active { "ACTIVE" } else { "SILENT" }.to_owned(),
         lag_entries: node.lag_entries,
         incarnation: format!("{:x}", node.incarnation),
         zone: zones.get(&node.node_id).map(|found| found.zone.clone()).unwrap_or_default(),

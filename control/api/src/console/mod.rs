@@ -29,7 +29,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::health::Health;
 use alluvium_cluster::health::monitor::Monitor;
 use alluvium_cluster::{Computes, Storage, TierClient};
 pub(crate) use assets::router as assets;
@@ -39,18 +38,33 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
+pub use charts::Charts;
+pub use damage::{Damage, Repair};
+pub use drawing::{Chart, Series, Unit};
+pub use events::{Event, Events};
+pub use health::{Health, Problem, ProcessHealth};
 pub use history::{Dimension, History, INTERVAL_SECONDS, Interval, Load, Share, StatementCost, statement_text};
-pub use insights::plans::{MAX_PLANS, Plan};
+pub use insights::plans::{MAX_PLANS, Plan, Plans};
+pub use insights::{CacheTier, Insights, LoadShare, StatementInsight};
+pub use log::{LogNode, LogService, NewLogNode};
 pub use node::Question;
 use parking_lot::Mutex;
-pub use replication::Flow;
+pub use replication::{Flow, FlowKind, Flows};
+pub use schema::Login;
+pub use schema::diff::{DiffRequest, Difference, SchemaDiff};
 pub use schema::roles::{Database, Role, Roles};
 pub use schema::tables::{ScanCounts, Table, TableColumn, TableFilter, TableIndex, Tables};
 use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
+pub use shards::{
+    Compaction, CompactionJob, Compactor, MoveRequest, Scrub, ScrubRequest, ServerCompaction, Shard, ShardScrub,
+    Shards, Split,
+};
+pub use sql::Endpoints;
 pub use sql_client::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlStream, SqlTarget};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+pub use usage::{BranchStorage, ClusterStorage, ShardStorage};
 use utoipa::OpenApi;
 
 use crate::admin::{Access, Admin, ErrorBody, Scope, as_caller, in_json};
@@ -68,7 +82,7 @@ const MAX_SQL_REQUESTS: usize = 8;
 #[async_trait]
 pub trait Backend: TierClient {
     /// The log nodes, and the problems of the storage tiers. Takes a few seconds at most.
-    async fn inspect(&self) -> Health;
+    async fn inspect(&self) -> alluvium_cluster::health::Health;
 
     /// Connects to the address at which clients write, and waits for a compute's first answer. `Ok` if none is to be checked.
     async fn check_write_address(&self) -> Result<(), String>;
@@ -91,7 +105,7 @@ pub struct Console {
     backend: Box<dyn Backend>,
     read_address: Option<String>,
     /// The last inspection of [`Console::run`], and its time.
-    health: Mutex<Option<(Instant, Health)>>,
+    health: Mutex<Option<(Instant, alluvium_cluster::health::Health)>>,
     damage: Mutex<damage::Lookups>,
     /// The flows of all branches, once they have been read.
     flows: Mutex<Option<Vec<Flow>>>,

@@ -23,12 +23,37 @@ const MAX_LAG_SECONDS: f64 = 60.0;
 /// A slot that has had changes for this long, and no consumer that took any, has stopped.
 const SLOT_STOPS_AFTER: Duration = Duration::from_secs(60 * 60);
 
+/// The kind of a [`Flow`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs)]
+pub enum FlowKind {
+    #[default]
+    Subscription,
+    Slot,
+    Job,
+    Import,
+}
+
+impl FlowKind {
+    /// Returns the kind's name in the API and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            FlowKind::Subscription => "subscription",
+            FlowKind::Slot => "slot",
+            FlowKind::Job => "job",
+            FlowKind::Import => "import",
+        }
+    }
+}
+
 /// A subscription, replication slot, scheduled job or import.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Flow {
     /// `subscription`, `slot`, `job` or `import`.
-    pub kind: String,
+    #[schema(value_type = String)]
+    pub kind: FlowKind,
     /// The branch.
     pub branch: String,
     /// The database.
@@ -60,12 +85,12 @@ pub struct Flow {
 }
 
 /// The flows of data into and out of a branch. A branch whose primary is not running shows none.
-#[derive(Default, Serialize, ToSchema)]
-pub(super) struct Flows {
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct Flows {
     /// Up to 100 of each kind, those with an error first.
-    flows: Vec<Flow>,
+    pub flows: Vec<Flow>,
     /// Computes that did not answer.
-    unreachable: Vec<String>,
+    pub unreachable: Vec<String>,
 }
 
 impl Flow {
@@ -78,7 +103,7 @@ impl Flow {
     }
 
     fn subject(&self) -> [&str; 4] {
-        [&self.branch, &self.kind, &self.database, &self.name].map(String::as_str)
+        [&self.branch, self.kind.name(), &self.database, &self.name]
     }
 
     fn problem(&self) -> Option<Problem> {
@@ -90,6 +115,7 @@ impl Flow {
             _ => return None,
         };
         let Flow { kind, name, database, branch, .. } = self;
+        let kind = kind.name();
         let message = format!("{kind} {name} of database {database} in branch {branch} {what}");
         Some(Problem::new(Severity::Warning, &format!("{kind}.{class}"), &self.subject().join("/"), message))
     }

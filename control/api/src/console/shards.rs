@@ -15,140 +15,140 @@ use super::{Answer, Shared};
 use crate::admin::{Failures, PageServer, Scope, json};
 
 /// The assignment of shards to page servers.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Shards {
+pub struct Shards {
     /// All page servers.
-    page_servers: Vec<PageServer>,
+    pub page_servers: Vec<PageServer>,
     /// The shards of all branches.
-    shards: Vec<Shard>,
+    pub shards: Vec<Shard>,
     /// The reason why page servers refuse to serve this log, such as an object store of another database.
     #[serde(skip_serializing_if = "Option::is_none")]
-    refusal: Option<String>,
+    pub refusal: Option<String>,
     /// One message for each damaged object that has not been repaired.
-    damage: Vec<String>,
+    pub damage: Vec<String>,
 }
 
 /// The page servers of a shard.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Shard {
+pub struct Shard {
     /// The branch name.
-    branch: String,
+    pub branch: String,
     /// The shard number within the branch.
-    shard: u64,
+    pub shard: u64,
     /// The page server that it is assigned to; empty if there is none.
-    owner: String,
+    pub owner: String,
     /// The page server that it is moving to; empty if there is none.
-    moving_to: String,
+    pub moving_to: String,
     /// The page servers with a read-only copy.
-    secondaries: Vec<String>,
+    pub secondaries: Vec<String>,
     /// Whether the shard is detached because its branch is unused. The next use attaches it again.
-    dormant: bool,
+    pub dormant: bool,
 }
 
 /// The result of a split.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Split {
+pub struct Split {
     /// The branch's new number of shards.
-    shard_count: u32,
+    pub shard_count: u32,
 }
 
 /// A request to move a shard.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct MoveRequest {
+pub struct MoveRequest {
     /// The shard number.
-    shard: u64,
+    pub shard: u64,
     /// The ID of the destination page server.
-    to: String,
+    pub to: String,
 }
 
 /// A request to check shards.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct ScrubRequest {
+pub struct ScrubRequest {
     /// The shard number. Without it, all shards are checked in turn.
-    shard: Option<u64>,
+    pub shard: Option<u64>,
     /// The maximum rate of reads from the object store.
     #[schema(value_type = u64, minimum = 1)]
-    bytes_per_second: NonZeroU64,
+    pub bytes_per_second: NonZeroU64,
 }
 
 /// The results of a check.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Scrub {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Scrub {
     /// One result for each shard.
-    shards: Vec<ShardScrub>,
+    pub shards: Vec<ShardScrub>,
 }
 
 /// The result of checking one shard.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ShardScrub {
+pub struct ShardScrub {
     /// The shard number.
-    shard: u64,
+    pub shard: u64,
     /// The number of layers that were read.
-    layers: u64,
+    pub layers: u64,
     /// Their size.
-    bytes: u64,
+    pub bytes: u64,
     /// The number of pages that were reconstructed.
-    pages: u64,
+    pub pages: u64,
     /// The number of errors.
-    error_count: u64,
+    pub error_count: u64,
     /// The first hundred errors.
-    errors: Vec<String>,
+    pub errors: Vec<String>,
 }
 
 /// The compaction work of all page servers.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Compaction {
+pub struct Compaction {
     /// One entry for each page server.
-    page_servers: Vec<ServerCompaction>,
+    pub page_servers: Vec<ServerCompaction>,
 }
 
 /// The compactors and jobs of one page server.
-#[derive(Serialize, ToSchema)]
-pub(super) struct ServerCompaction {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ServerCompaction {
     /// The page server ID.
-    id: String,
+    pub id: String,
     /// The reason why the page server did not answer.
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    pub error: Option<String>,
     /// The compactors that have recently asked it for work.
-    compactors: Vec<Compactor>,
+    pub compactors: Vec<Compactor>,
     /// The jobs that are queued or running.
-    jobs: Vec<CompactionJob>,
+    pub jobs: Vec<CompactionJob>,
 }
 
 /// A compactor.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Compactor {
+pub struct Compactor {
     /// The compactor name.
-    name: String,
+    pub name: String,
     /// The time since its last request.
-    last_seen_ms: u64,
+    pub last_seen_ms: u64,
 }
 
 /// A compaction job.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct CompactionJob {
+pub struct CompactionJob {
     /// `MERGE` or `IMAGE`.
-    kind: String,
+    pub kind: String,
     /// The branch number.
-    branch: u64,
+    pub branch: u64,
     /// The shard number.
-    shard: u64,
+    pub shard: u64,
     /// The size of the layers that it reads.
-    input_bytes: u64,
+    pub input_bytes: u64,
     /// The time since it was queued.
-    age_ms: u64,
+    pub age_ms: u64,
     /// The compactor that runs it; empty while it is queued.
-    compactor: String,
+    pub compactor: String,
 }
 
 /// Lists the shards with the page servers that they are assigned to. `storage` tells whether those answer.

@@ -10,7 +10,7 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::SemaphorePermit;
 use utoipa::ToSchema;
 
@@ -20,12 +20,12 @@ use super::{Answer, Console, Shared, invalid, sql_client};
 use crate::admin::{Access, ErrorBody, Failures, Scope, json};
 
 /// Client addresses of the cluster that do not belong to a branch.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Endpoints {
+pub struct Endpoints {
     /// The connection string for read-only clients of `main`, if its address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    read_connection_string: Option<String>,
+    pub read_connection_string: Option<String>,
 }
 
 /// The address of the API's caller, unless it is this process.

@@ -30,7 +30,7 @@ const MAX_NOTICE_BYTES: usize = 4096;
 const MAX_READ_BYTES: u64 = 64 << 20;
 
 /// SQL, and the role that runs it.
-#[derive(Clone, Default, Deserialize, ToSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SqlRequest {
     /// The role.
@@ -46,7 +46,7 @@ pub struct SqlRequest {
 }
 
 /// `PLAN` only plans a statement. `ANALYZE` runs it, in a transaction that is rolled back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[allow(missing_docs)]
 pub enum Explain {
@@ -55,7 +55,7 @@ pub enum Explain {
 }
 
 /// The result of one statement.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlResult {
     /// The column names.
@@ -67,7 +67,7 @@ pub struct SqlResult {
 }
 
 /// An error from the database.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlFailure {
     /// The SQLSTATE.
@@ -82,7 +82,7 @@ pub struct SqlFailure {
 }
 
 /// The result of a SQL request. Database errors, including a failed login, are reported here and not as HTTP errors.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlAnswer {
     /// A result for each statement that completed, up to 100.

@@ -4,59 +4,59 @@ use alluvium_cluster::branches::usage::ShardState;
 use alluvium_pageserver::shard::usage::ShardUsage;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Answer, Shared};
 use crate::admin::{Failures, Scope, json};
 
 /// A shard and its layers. Sizes are as stored, and zero if its owner does not answer.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ShardStorage {
+pub struct ShardStorage {
     /// The shard number within the branch.
-    shard: u64,
+    pub shard: u64,
     /// `SERVING`, `MOVING` or `UNSERVED`.
-    state: &'static str,
+    pub state: String,
     /// The page server that it is assigned to.
-    owner: String,
+    pub owner: String,
     /// The destination of a move, or the reason why the shard is not served.
-    detail: String,
+    pub detail: String,
     /// The size of the layers that are needed to read the current state.
-    present_bytes: u64,
+    pub present_bytes: u64,
     /// The size of all other layers.
-    history_bytes: u64,
+    pub history_bytes: u64,
     /// The number of layers.
-    layers: u64,
+    pub layers: u64,
     /// The number of objects that await deletion, or that only other branches read.
-    garbage_objects: u64,
+    pub garbage_objects: u64,
     /// The LSN up to which the log is stored in layers.
-    durable_lsn: String,
+    pub durable_lsn: String,
     /// The oldest LSN that can be read.
-    horizon_lsn: String,
+    pub horizon_lsn: String,
 }
 
 /// The layers of a branch.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct BranchStorage {
+pub struct BranchStorage {
     /// The branch name.
-    branch: String,
+    pub branch: String,
     /// The size of the layers that are needed to read the current state.
-    present_bytes: u64,
+    pub present_bytes: u64,
     /// The size of all other layers.
-    history_bytes: u64,
+    pub history_bytes: u64,
     /// The size of the layers that this branch has written. The rest is shared with its ancestors.
-    own_bytes: u64,
+    pub own_bytes: u64,
     /// Whether all shards have answered. If not, the sizes are too low.
-    complete: bool,
-    shards: Vec<ShardStorage>,
+    pub complete: bool,
+    pub shards: Vec<ShardStorage>,
 }
 
 /// The layers of all branches.
-#[derive(Serialize, ToSchema)]
-pub(super) struct ClusterStorage {
-    branches: Vec<BranchStorage>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ClusterStorage {
+    pub branches: Vec<BranchStorage>,
 }
 
 fn of_shard(found: &ShardState) -> ShardStorage {
@@ -68,7 +68,7 @@ fn of_shard(found: &ShardState) -> ShardStorage {
     let usage = found.usage.clone().unwrap_or_default();
     ShardStorage {
         shard: found.shard,
-        state,
+        state: state.to_owned(),
         owner: found.owner.clone(),
         detail,
         present_bytes: usage.present_bytes,

@@ -11,7 +11,9 @@ use alluvium_backup::{
     BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, Verification, ignored_retention, verify_objects,
     wait_until_archived,
 };
-use alluvium_control::admin::{BackupResource, BackupRetentionChange, BackupsResource};
+use alluvium_control::admin::{
+    BackupJob, BackupResource, BackupRetentionChange, BackupRetentionRequest, BackupsResource,
+};
 use alluvium_logstore::archive::RecoveryPosition;
 use alluvium_logstore::client::MetadataClient;
 use alluvium_options::archive::StoreOptions;
@@ -21,12 +23,12 @@ use alluvium_process::{CommandError, Context, command_error};
 use axum::http::Method;
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::inspect::{Inspection, inspect};
-use super::api::{Api, ApiArguments, count, list, short_time, text};
 use super::disaster_recovery::time;
-use super::output::{Consent, Output, cell, printable, show_progress, size, table, with_progress};
+use crate::api::{Api, ApiArguments, Empty, short_time};
+use crate::output::{Consent, Output, cell, printable, row, show_progress, size, table, with_progress};
 
 /// Between two looks at the source's recovery point, and at a job of the admin API.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -132,7 +134,7 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
     let writable = async || Ok::<_, CommandError>(BackupStore::new(s3.open_checked(url).await?, renewal().archive));
     let list = async || {
         let listing = open_backups(&s3, url)?.listing().await?;
-        Ok::<_, CommandError>(json!(BackupsResource::of_store("", url, &listing)))
+        Ok::<_, CommandError>(BackupsResource::of_store("", url, &listing))
     };
     let changed = match arguments.command {
         BackupCommand::Create { continuous } => {
@@ -156,7 +158,7 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
             let log = log.as_deref().map(|log| log as &dyn MetadataClient);
             let request = async |is_confirmed| {
                 let change = backups.change_retention(log, period, now(), is_confirmed).await?;
-                Ok(json!(BackupRetentionChange::of("", &change, is_confirmed)))
+                Ok(BackupRetentionChange::of("", &change, is_confirmed))
             };
             return retention::change(request, consent, output).await;
         }
@@ -167,7 +169,7 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
         BackupCommand::Release { id } => writable().await?.release(id).await,
     };
     changed?;
-    output.show(&json!({}), |_| println!("{}", arguments.command.outcome()));
+    output.show(&Empty {}, |_| println!("{}", arguments.command.outcome()));
     Ok(())
 }
 
@@ -255,7 +257,7 @@ async fn back_up(
     let record = with_progress("copied", &progress, writer.run(kind, now(), &progress)).await?;
     let (size, copied) = (ByteSize(record.size_bytes), ByteSize(record.copied_bytes));
     let (id, until) = (record.id, time(record.recovery_time));
-    output.show(&json!(BackupResource::of("", &record)), |_| {
+    output.show(&BackupResource::of("", &record), |_| {
         println!("backup {id} has the commits up to {until}: {size}, of which {copied} were copied");
     });
     for id in writer.expired() {
@@ -265,27 +267,28 @@ async fn back_up(
 }
 
 async fn through_api(command: &BackupCommand, api: &Api) -> Result<(), CommandError> {
-    let change = async |method, path: String| api.change(method, &path, Value::Null, command.outcome()).await;
+    let change = async |method, path: String| api.change(method, &path, &(), command.outcome()).await;
     match command {
         BackupCommand::Create { continuous: true } => return Err(command_error!("--continuous needs --backup-to")),
         BackupCommand::Create { .. } => {
-            let started = api.call(Method::POST, "backups", Value::Null).await?;
+            let started = api.call(Method::POST, "backups", &()).await?;
             let job = wait_for(api, &started, "copied").await?;
-            api.output.show(&job, |job| println!("backup {} is complete", job["backupId"]));
+            api.output.show(&job, |job| println!("backup {} is complete", cell(&job.backup_id)));
         }
         BackupCommand::List => api.output.show(&list_through(api).await?, print),
         BackupCommand::Verify { temp_dir: Some(_), .. } => return Err(command_error!("--temp-dir needs --backup-to")),
         BackupCommand::Verify { id, .. } => {
             let id = id.map_or_else(|| "latest".to_owned(), |id| id.to_string());
-            let started = api.call(Method::POST, &format!("backups/{id}:verify"), Value::Null).await?;
+            let started = api.call(Method::POST, &format!("backups/{id}:verify"), &()).await?;
             let job = wait_for(api, &started, "read").await?;
-            api.output.show(&job, |job| println!("backup {} is intact", job["backupId"]));
+            api.output.show(&job, |job| println!("backup {} is intact", cell(&job.backup_id)));
         }
         BackupCommand::Retention { period: None, .. } => retention::show(&list_through(api).await?, api.output),
         BackupCommand::Retention { period: Some(period), consent } => {
             let request = async |is_confirmed| {
-                let body = json!({ "retention": format!("{}s", period.as_secs()), "confirm": is_confirmed });
-                api.call(Method::PUT, "backupRetention", body).await
+                let body =
+                    BackupRetentionRequest { retention: format!("{}s", period.as_secs()), confirm: is_confirmed };
+                api.call(Method::PUT, "backupRetention", &body).await
             };
             retention::change(request, *consent, api.output).await?;
         }
@@ -298,64 +301,59 @@ async fn through_api(command: &BackupCommand, api: &Api) -> Result<(), CommandEr
     Ok(())
 }
 
-async fn list_through(api: &Api) -> Result<Value, CommandError> {
-    let found = api.get("backups").await?;
-    if found["store"].is_null() {
+async fn list_through(api: &Api) -> Result<BackupsResource, CommandError> {
+    let found: BackupsResource = api.get("backups").await?;
+    if found.store.is_none() {
         return Err(command_error!("no backup store is configured: set --backup-to"));
     }
     Ok(found)
 }
 
 /// Follows a job to its end, and returns it.
-async fn wait_for(api: &Api, started: &Value, verb: &str) -> Result<Value, CommandError> {
-    let is_ours = |job: &&Value| job["kind"] == started["kind"] && job["startTime"] == started["startTime"];
+async fn wait_for(api: &Api, started: &BackupJob, verb: &str) -> Result<BackupJob, CommandError> {
+    let is_ours = |job: &BackupJob| job.kind == started.kind && job.start_time == started.start_time;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let found = api.get("backups").await?;
-        let job = list(&found, "jobs").iter().find(is_ours);
+        let found: BackupsResource = api.get("backups").await?;
+        let job = found.jobs.into_iter().find(is_ours);
         let job = job
             .context("the background job no longer exists: the server has restarted, or another job has replaced it")?;
-        let number = |field: &str| count(job, field);
-        match text(job, "state") {
+
+        match job.state.as_str() {
             // A verification goes on after the last byte.
-            "RUNNING" if number("doneBytes") == number("totalBytes") => {}
-            "RUNNING" => show_progress(verb, (number("doneBytes"), number("totalBytes"))),
-            "SUCCEEDED" => return Ok(job.clone()),
-            _ => return Err(CommandError::new(text(job, "error"))),
+            "RUNNING" if job.done_bytes == job.total_bytes => {}
+            "RUNNING" => show_progress(verb, job.done_bytes, job.total_bytes),
+            "SUCCEEDED" => return Ok(job),
+            _ => return Err(CommandError::new(job.error.unwrap_or_default())),
         }
     }
 }
 
-fn print(found: &Value) {
-    let row = |backup: &Value, state: String| {
-        let kind = text(backup, "type").to_lowercase().replace('_', " ");
-        let [size, copied] = ["sizeBytes", "copiedBytes"].map(|field| size(&backup[field]));
-        vec![
-            cell(&backup["id"]),
+fn print(found: &BackupsResource) {
+    let row = |backup: &BackupResource, state: String| {
+        let kind = backup.kind.to_lowercase().replace('_', " ");
+        row![
+            backup.id,
             kind,
             state,
-            short_time(backup, "recoveryTime"),
-            size,
-            copied,
-            cell(&backup["branches"]),
+            short_time(&backup.recovery_time),
+            size(backup.size_bytes),
+            size(backup.copied_bytes),
+            backup.branches
         ]
     };
-    let listed = list(found, "backups").iter().map(|backup| {
-        let marks = [("held", "held"), ("inUse", "in use")].into_iter().filter(|(field, _)| backup[field] == true);
-        row(backup, marks.map(|(_, mark)| mark).collect::<Vec<_>>().join(", "))
+    let listed = found.backups.iter().map(|backup| {
+        let marks = [backup.held.then_some("held"), backup.in_use.then_some("in use")];
+        row(backup, marks.into_iter().flatten().collect::<Vec<_>>().join(", "))
     });
-    let deleted = list(found, "deletedBackups").iter();
-    let deleted = deleted.map(|deleted| row(&deleted["backup"], text(deleted, "reason").to_lowercase()));
+    let deleted = found.deleted_backups.iter().map(|deleted| row(&deleted.backup, deleted.reason.to_lowercase()));
     table(&["backup", "type", "state", "commits up to", "size", "copied", "branches"], listed.chain(deleted));
-    println!("\n{}", retention::describe(found));
-    let last = &found["lastVerification"];
-    let id = &last["backupId"];
-    match text(last, "state") {
-        "SUCCEEDED" => println!("Backup {id} passed the last verification, at {}.", short_time(last, "endTime")),
-        "FAILED" => {
-            let reason = printable(text(last, "error"));
-            println!("Backup {id} failed the last verification, at {}: {reason}", short_time(last, "endTime"));
-        }
-        _ => println!("No backup has been verified."),
+    println!("\n{}", retention::describe(found.retention_seconds));
+    let Some(last) = &found.last_verification else { return println!("No backup has been verified.") };
+    let id = last.backup_id;
+    let time = short_time(&last.end_time);
+    match &last.error {
+        None => println!("Backup {id} passed the last verification, at {time}."),
+        Some(reason) => println!("Backup {id} failed the last verification, at {time}: {}", printable(reason)),
     }
 }

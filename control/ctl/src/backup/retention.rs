@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use alluvium_backup::{FIRST_RETENTION, RECOVERABLE_FOR, describe_period};
+use alluvium_control::admin::{BackupRetentionChange, BackupsResource};
 use alluvium_process::{CommandError, command_error, size};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::api::{list, short_time};
+use crate::api::short_time;
 use crate::output::{Consent, Output};
 
 /// The argument of the command. The API takes whole seconds.
@@ -18,13 +19,13 @@ pub fn parse(text: &str) -> Result<Duration, CommandError> {
     Ok(period)
 }
 
-fn period_in(resource: &Value, field: &str) -> Option<String> {
-    resource[field].as_u64().map(|seconds| describe_period(Duration::from_secs(seconds)))
+fn period_text(seconds: u64) -> String {
+    describe_period(Duration::from_secs(seconds))
 }
 
-/// The retention in a list of backups, as a sentence.
-pub fn describe(backups: &Value) -> String {
-    match period_in(backups, "retentionSeconds") {
+/// The retention of backups as a sentence.
+pub fn describe(seconds: Option<u64>) -> String {
+    match seconds.map(period_text) {
         Some(period) => format!("Backups are kept for {period}."),
         None => {
             format!("The database has no retention yet. Its first backup sets {}.", describe_period(FIRST_RETENTION))
@@ -33,21 +34,22 @@ pub fn describe(backups: &Value) -> String {
 }
 
 /// Prints the retention in a list of backups.
-pub fn show(backups: &Value, output: Output) {
-    output.show(&json!({ "retentionSeconds": backups["retentionSeconds"] }), |_| println!("{}", describe(backups)));
+pub fn show(backups: &BackupsResource, output: Output) {
+    let seconds = backups.retention_seconds;
+    output.show(&json!({ "retentionSeconds": seconds }), |_| println!("{}", describe(seconds)));
 }
 
 /// Asks for the effect of a change, prints it, and makes the change after a confirmation. `request` takes whether it is confirmed.
 pub async fn change(
-    request: impl AsyncFn(bool) -> Result<Value, CommandError>,
+    request: impl AsyncFn(bool) -> Result<BackupRetentionChange, CommandError>,
     consent: Consent,
     output: Output,
 ) -> Result<(), CommandError> {
     let effect = request(false).await?;
-    if let Some(before) = period_in(&effect, "previousRetentionSeconds") {
+    if let Some(before) = effect.previous_retention_seconds.map(period_text) {
         output.note(format!("Backups are kept for {before} so far."));
     }
-    let expiring = list(&effect, "expiringBackups");
+    let expiring = &effect.expiring_backups;
     if expiring.is_empty() {
         output.note("No backup is older than the new retention.");
     } else {
@@ -57,9 +59,9 @@ pub async fn change(
         ));
     }
     for backup in expiring {
-        output.note(format!("  backup {} with the commits up to {}", backup["id"], short_time(backup, "recoveryTime")));
+        output.note(format!("  backup {} with the commits up to {}", backup.id, short_time(&backup.recovery_time)));
     }
     consent.confirm("Change the retention?")?;
-    output.show(&request(true).await?, |done| println!("{}", describe(done)));
+    output.show(&request(true).await?, |done| println!("{}", describe(Some(done.retention_seconds))));
     Ok(())
 }

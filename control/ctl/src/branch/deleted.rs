@@ -1,13 +1,12 @@
 //! The commands that delete branches and restore points, list the deleted ones, bring them back and purge them.
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{DeletedResource, DeletedResources, UndeleteRequest, Undeleted, percent_encoded};
 use alluvium_process::CommandError;
 use axum::http::Method;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
-use crate::api::{Api, list, short_name, short_time};
-use crate::output::{Consent, cell, table};
+use crate::api::{Api, Empty, short_name, short_time};
+use crate::output::{Consent, row, table};
 
 /// A kind of thing that can be brought back.
 pub struct Collection {
@@ -65,7 +64,7 @@ impl Collection {
         let effect = if purge { "This cannot be undone." } else { "It can be brought back until it is purged." };
         consent.confirm_at_terminal(&format!("Delete {noun} {name}? {effect}"))?;
         let path = format!("{path}/{}?purge={purge}", percent_encoded(&name));
-        let deleted = api.call(Method::DELETE, &path, Value::Null).await?;
+        let deleted: Empty = api.call(Method::DELETE, &path, &()).await?;
         eprintln!("{noun} {name} is deleted");
         if !purge {
             eprintln!("to undo this: alluvium ctl {command} undelete {name}");
@@ -78,32 +77,28 @@ impl Collection {
     pub async fn run(&self, command: DeletedCommand, api: &Api) -> Result<(), CommandError> {
         let noun = self.noun;
         let all = format!("deleted/{}", self.path);
-        let result = match command {
+        match command {
             DeletedCommand::Deleted => return api.show(&all, print).await,
             DeletedCommand::Undelete { name, new_name } => {
                 let path = format!("{all}/{}:undelete", percent_encoded(&name));
-                let back = api.call(Method::POST, &path, json!({ "newName": new_name })).await?;
-                eprintln!("{noun} {} is back", short_name(&back));
-                back
+                let back: Undeleted = api.call(Method::POST, &path, &UndeleteRequest { new_name }).await?;
+                eprintln!("{noun} {} is back", short_name(&back.name));
+                api.output.finish(&back);
             }
             DeletedCommand::Purge { name, consent } => {
                 consent.confirm(&format!("Purge the deleted {noun} {name}? This cannot be undone."))?;
-                let purged =
-                    api.call(Method::DELETE, &format!("{all}/{}", percent_encoded(&name)), Value::Null).await?;
+                let purged: Empty = api.call(Method::DELETE, &format!("{all}/{}", percent_encoded(&name)), &()).await?;
                 eprintln!("{noun} {name} is purged");
-                purged
+                api.output.finish(&purged);
             }
-        };
-        api.output.finish(&result);
+        }
         Ok(())
     }
 }
 
-fn print(found: &Value) {
-    let row = |deleted: &Value| {
-        let names = ["id", "formerName"].map(|field| cell(&deleted[field]));
-        let times = ["deleteTime", "purgeTime"].map(|field| short_time(deleted, field));
-        names.into_iter().chain(times).collect()
+fn print(found: &DeletedResources) {
+    let row = |one: &DeletedResource| {
+        row![one.id, one.former_name, short_time(&one.delete_time), short_time(&one.purge_time)]
     };
-    table(&["id", "name", "deleted", "kept until"], list(found, "deleted").iter().map(row));
+    table(&["id", "name", "deleted", "kept until"], found.deleted.iter().map(row));
 }

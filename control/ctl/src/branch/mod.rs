@@ -6,18 +6,18 @@ pub mod retention;
 
 use std::time::Duration;
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{Branch, Branches, Lease, Leases, RestoreRequest, Restored, percent_encoded};
+use alluvium_control::console::{FlowKind, Flows};
 use alluvium_process::{CommandError, Context, size};
 use alluvium_storage::Lsn;
 use axum::http::Method;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use serde_json::{Value, json};
 
 use self::deleted::{DeleteArguments, DeletedCommand};
 use self::retention::{Limits, RetentionArguments};
-use super::api::{Api, list, short_name, short_time, text};
-use super::output::{Consent, cell, table};
+use crate::api::{Api, Empty, short_name, short_time};
+use crate::output::{Consent, cell, row, table};
 
 /// The option `--branch`.
 #[derive(Args)]
@@ -50,17 +50,21 @@ pub struct PointArguments {
 }
 
 impl PointArguments {
-    /// The fields `lsn` and `time` of a request.
-    pub fn fields(&self) -> Result<Value, CommandError> {
+    /// The field `lsn` of a request.
+    pub fn lsn(&self) -> Option<String> {
+        self.at.map(|lsn| lsn.to_string())
+    }
+
+    /// The field `time` of a request.
+    pub fn time(&self) -> Result<Option<String>, CommandError> {
         let earlier = self.ago.map(|ago| Timestamp::now().checked_sub(ago)).transpose()?;
-        let time = self.time.or(earlier).map(|time| time.to_string());
-        Ok(json!({ "lsn": self.at.map(|lsn| lsn.to_string()), "time": time }))
+        Ok(self.time.or(earlier).map(|time| time.to_string()))
     }
 }
 
 /// The field `ttl` of a request.
-pub fn ttl(time: Option<Duration>) -> Value {
-    time.map(|time| format!("{}s", time.as_secs().max(1))).into()
+pub fn ttl(time: Option<Duration>) -> Option<String> {
+    time.map(|time| format!("{}s", time.as_secs().max(1)))
 }
 
 /// The commands of `alluvium ctl branch`.
@@ -167,10 +171,11 @@ fn path(name: &str) -> String {
 }
 
 /// The state that a branch begins with: its LSN, and the time of that commit.
-fn reached(branch: &Value) -> String {
-    match branch["commitTime"].as_str() {
-        Some(time) => format!("{} (committed at {time})", text(branch, "lsn")),
-        None => text(branch, "lsn").to_string(),
+fn reached(branch: &Branch) -> String {
+    let lsn = cell(&branch.lsn);
+    match &branch.commit_time {
+        Some(time) => format!("{lsn} (committed at {time})"),
+        None => lsn,
     }
 }
 
@@ -183,9 +188,9 @@ async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
         return;
     }
     // Only `control` and `dev` list flows, and only those of a running primary. The general sentence holds without the list.
-    let found = api.get(&format!("{}/replication", path(name))).await.unwrap_or_default();
-    let stopping = list(&found, "flows").iter().filter(|flow| flow["kind"] != "import" && flow["state"] != "detached");
-    let stopping: Vec<String> = stopping.map(|flow| format!("{} {}", text(flow, "kind"), text(flow, "name"))).collect();
+    let found: Flows = api.get(&format!("{}/replication", path(name))).await.unwrap_or_default();
+    let stopping = found.flows.iter().filter(|flow| flow.kind != FlowKind::Import && flow.state != "detached");
+    let stopping: Vec<String> = stopping.map(|flow| format!("{} {}", flow.kind.name(), flow.name)).collect();
     let listed = if stopping.is_empty() { String::new() } else { format!(": {}", stopping.join(", ")) };
     eprintln!("Replication slots, subscriptions and jobs stop until this restore is undone{listed}.");
 }
@@ -193,108 +198,109 @@ async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
 /// Runs one of them. Only a connection string or a list goes to standard output, so that scripts can use it.
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
-    let result = match command {
+    match command {
         BranchCommand::Create { name, parent, point, restore_point, expires_in } => {
-            let mut body = point.fields()?;
-            body["parent"] = parent.into();
-            body["restorePoint"] = restore_point.into();
-            body["ttl"] = ttl(expires_in);
-            let made = api.call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), body).await?;
-            let (number, parent) = (&made["number"], text(&made, "parent"));
+            let body = Branch {
+                parent,
+                lsn: point.lsn(),
+                time: point.time()?,
+                restore_point,
+                ttl: ttl(expires_in),
+                ..Branch::default()
+            };
+            let made: Branch =
+                api.call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), &body).await?;
+            let number = made.number;
+            let parent = cell(&made.parent);
             eprintln!("branch {name} is number {number}, from {parent} at {}", reached(&made));
-            api.output.show(&made, |made| match made["connectionString"].as_str() {
+            api.output.show(&made, |made| match made.connection_string.as_deref() {
                 Some(uri) => println!("{uri}"),
                 None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
             });
-            return Ok(());
         }
         BranchCommand::List => return api.show("branches", print_branches).await,
         BranchCommand::ConnectionString { name } => {
-            let found = api.get(&path(&name)).await?;
+            let found: Branch = api.get(&path(&name)).await?;
             let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
-            let uri = found["connectionString"].as_str().context(unknown)?;
+            let uri = found.connection_string.as_deref().context(unknown)?;
             api.output.show(&found, |_| println!("{uri}"));
-            return Ok(());
         }
         BranchCommand::Restore { name, from, point, restore_point, save_as, consent } => {
-            let mut body = point.fields()?;
-            let is_present_state = body["lsn"].is_null() && body["time"].is_null();
-            let is_undoing = match from.as_ref().filter(|_| is_present_state) {
-                Some(from) => api.get(&path(from)).await?["formerName"] == name,
+            let body = RestoreRequest { source: from, time: point.time()?, lsn: point.lsn(), restore_point, save_as };
+            let is_present_state = body.lsn.is_none() && body.time.is_none();
+            let is_undoing = match body.source.as_ref().filter(|_| is_present_state) {
+                Some(from) => api.get::<Branch>(&path(from)).await?.former_name.as_ref() == Some(&name),
                 None => false,
             };
             warn_of_flows(api, &name, is_undoing).await;
-            body["source"] = from.into();
-            body["restorePoint"] = restore_point.into();
-            body["saveAs"] = save_as.into();
+
             let effect = "Its sessions end, and its later commits remain only in the saved branch.";
             consent.confirm(&format!("Restore branch {name}? {effect}"))?;
-            let done = api.call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
-            let (state, saved) = (reached(&done["branch"]), short_name(&done["saved"]));
-            let state = if is_undoing { "the saved state".to_owned() } else { state };
+            let done: Restored = api.call(Method::POST, &format!("{}:restore", path(&name)), &body).await?;
+            let saved = short_name(&done.saved.name);
+            let state = if is_undoing { "the saved state".to_owned() } else { reached(&done.branch) };
             eprintln!("branch {name} is restored to {state}; its former state is the branch {saved}");
             eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
-            done
+            api.output.finish(&done);
         }
         BranchCommand::ExpireIn { name, time } => {
-            let changed = api.call(Method::PATCH, &path(&name), json!({ "ttl": ttl(time) })).await?;
+            let changed: Branch =
+                api.call(Method::PATCH, &path(&name), &Branch { ttl: ttl(time), ..Branch::default() }).await?;
             match time {
-                Some(_) => eprintln!("branch {name} expires at {}", short_time(&changed, "expireTime")),
+                Some(_) => eprintln!("branch {name} expires at {}", short_time(&changed.expire_time)),
                 None => eprintln!("branch {name} does not expire"),
             }
-            changed
+            api.output.finish(&changed);
         }
         BranchCommand::Retention { name, limits, consent } => {
             return retention::run(RetentionArguments::of_branch(name, limits, consent), api).await;
         }
         BranchCommand::Lease { name, lsn, of, time } => {
-            let body = json!({ "lsn": lsn.to_string(), "ttl": ttl(Some(time)) });
-            let taken = api.call(Method::PUT, &lease_path(&of, &name), body).await?;
-            eprintln!("branch {} stays readable from {lsn} on until {}", of.branch, short_time(&taken, "expireTime"));
-            taken
+            let body = Lease { lsn: lsn.to_string(), ttl: ttl(Some(time)), ..Lease::default() };
+            let taken: Lease = api.call(Method::PUT, &lease_path(&of, &name), &body).await?;
+            eprintln!("branch {} stays readable from {lsn} on until {}", of.branch, short_time(&taken.expire_time));
+            api.output.finish(&taken);
         }
         BranchCommand::Protect { name } => {
-            let changed = api.call(Method::PUT, &format!("{}/protection", path(&name)), Value::Null).await?;
+            let changed: Branch = api.call(Method::PUT, &format!("{}/protection", path(&name)), &()).await?;
             eprintln!("branch {name} is protected");
-            changed
+            api.output.finish(&changed);
         }
         BranchCommand::Unprotect { name } => {
-            let changed = api.call(Method::DELETE, &format!("{}/protection", path(&name)), Value::Null).await?;
+            let changed: Branch = api.call(Method::DELETE, &format!("{}/protection", path(&name)), &()).await?;
             eprintln!("branch {name} is no longer protected");
-            changed
+            api.output.finish(&changed);
         }
         BranchCommand::Leases(of) => return api.show(&of.path("/leases"), print_leases).await,
         BranchCommand::Release { name, of } => {
-            let released = api.call(Method::DELETE, &lease_path(&of, &name), Value::Null).await?;
+            let released: Empty = api.call(Method::DELETE, &lease_path(&of, &name), &()).await?;
             eprintln!("lease {name} is released");
-            released
+            api.output.finish(&released);
         }
         BranchCommand::Delete(arguments) => return deleted::BRANCHES.delete(arguments, api).await,
         BranchCommand::Deleted(command) => return deleted::BRANCHES.run(command, api).await,
-    };
-    api.output.finish(&result);
+    }
     Ok(())
 }
 
-fn print_branches(found: &Value) {
-    let row = |branch: &Value| {
-        let [number, parent, at] = ["number", "parent", "lsn"].map(|field| cell(&branch[field]));
-        let [created, from, expires] =
-            ["createTime", "earliestRestoreTime", "expireTime"].map(|field| short_time(branch, field));
-        let end = if branch["state"] == "DELETING" {
+fn print_branches(found: &Branches) {
+    let row = |branch: &Branch| {
+        let end = if branch.state == "DELETING" {
             "(being deleted)".to_owned()
-        } else if branch["protected"] == true {
+        } else if branch.protected {
             "(protected)".to_owned()
         } else {
-            expires
+            short_time(&branch.expire_time)
         };
-        vec![number, short_name(branch).to_owned(), parent, at, created, from, end]
+        let created = short_time(&branch.create_time);
+        let from = short_time(&branch.earliest_restore_time);
+        row![branch.number, short_name(&branch.name), branch.parent, branch.lsn, created, from, end]
     };
     let headings = ["number", "name", "parent", "at", "created", "restorable from", "expires"];
-    table(&headings, list(found, "branches").iter().map(row));
+    table(&headings, found.branches.iter().map(row));
 }
 
-fn print_leases(found: &Value) {
-    let row = |lease: &Value| vec![short_name(lease).to_owned(), cell(&lease["lsn"]), short_time(lease, "expireTime")];
-    table(&["name", "from", "expires"], list(found, "leases").iter().map(row));
+fn print_leases(found: &Leases) {
+    let row = |lease: &Lease| row![short_name(&lease.name), lease.lsn, short_time(&lease.expire_time)];
+    table(&["name", "from", "expires"], found.leases.iter().map(row));
 }

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{RestorePoint, RestorePoints, percent_encoded};
 use alluvium_process::{CommandError, size};
 use axum::http::Method;
 use clap::Subcommand;
-use serde_json::Value;
 
 use super::deleted::{DeleteArguments, DeletedCommand, RESTORE_POINTS};
 use super::{OfBranch, PointArguments, ttl};
-use crate::api::{Api, list, short_name, short_time, text};
-use crate::output::{cell, table};
+use crate::api::{Api, short_name, short_time};
+use crate::output::{cell, row, table};
 
 /// The commands of `alluvium ctl restore-point`.
 #[derive(Subcommand)]
@@ -40,12 +39,16 @@ pub enum RestorePointCommand {
 pub async fn run(command: RestorePointCommand, api: &Api) -> Result<(), CommandError> {
     match command {
         RestorePointCommand::Create { name, of, point, expires_in } => {
-            let mut body = point.fields()?;
-            body["branch"] = of.branch.into();
-            body["ttl"] = ttl(expires_in);
+            let body = RestorePoint {
+                branch: Some(of.branch),
+                lsn: point.lsn(),
+                time: point.time()?,
+                ttl: ttl(expires_in),
+                ..RestorePoint::default()
+            };
             let path = format!("restorePoints?restorePointId={}", percent_encoded(&name));
-            let made = api.call(Method::POST, &path, body).await?;
-            eprintln!("restore point {name} is at {} of branch {}", text(&made, "lsn"), text(&made, "branch"));
+            let made: RestorePoint = api.call(Method::POST, &path, &body).await?;
+            eprintln!("restore point {name} is at {} of branch {}", cell(&made.lsn), cell(&made.branch));
             api.output.finish(&made);
             Ok(())
         }
@@ -55,10 +58,9 @@ pub async fn run(command: RestorePointCommand, api: &Api) -> Result<(), CommandE
     }
 }
 
-fn print(found: &Value) {
-    let row = |point: &Value| {
-        let [time, expires] = ["time", "expireTime"].map(|field| short_time(point, field));
-        vec![short_name(point).to_owned(), cell(&point["branch"]), cell(&point["lsn"]), time, expires]
+fn print(found: &RestorePoints) {
+    let row = |point: &RestorePoint| {
+        row![short_name(&point.name), point.branch, point.lsn, short_time(&point.time), short_time(&point.expire_time)]
     };
-    table(&["name", "branch", "at", "time", "expires"], list(found, "restorePoints").iter().map(row));
+    table(&["name", "branch", "at", "time", "expires"], found.restore_points.iter().map(row));
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use alluvium_control::admin::{Branch, Retention, RetentionChange, RetentionEffect, RetentionPolicy};
 use alluvium_process::{CommandError, size};
 use axum::http::Method;
 use clap::Args;
-use serde_json::{Value, json};
 
-use crate::api::{Api, list, short_time, text};
+use crate::api::{Api, short_time};
 use crate::output;
 use crate::output::{Consent, printable};
 
@@ -60,53 +60,53 @@ pub async fn run(arguments: RetentionArguments, api: &Api) -> Result<(), Command
         return show(branch.as_deref(), api).await;
     }
     let seconds = |time: Option<Duration>| time.map(|time| format!("{}s", time.as_secs()));
-    let change = json!({
-        "branch": branch,
-        "inherit": inherit,
-        "bytes": limits.bytes,
-        "time": seconds(limits.time),
-        "keepDeleted": seconds(keep_deleted),
-    });
-    let losses = losses(&api.call(Method::PATCH, "retention?validateOnly=true", change.clone()).await?);
+    let change = RetentionChange {
+        branch,
+        inherit,
+        bytes: limits.bytes,
+        time: seconds(limits.time),
+        keep_deleted: seconds(keep_deleted),
+    };
+    let losses = losses(&api.call(Method::PATCH, "retention?validateOnly=true", &change).await?);
     if !losses.is_empty() {
         eprintln!("This change removes permanently:");
         losses.iter().for_each(|loss| eprintln!("  {}", printable(loss)));
         consent.confirm("Change the retention?")?;
     }
-    let effect = api.call(Method::PATCH, "retention", change).await?;
-    api.output.show(&effect, |effect| print(&effect["policy"]));
+    let effect: RetentionEffect = api.call(Method::PATCH, "retention", &change).await?;
+    api.output.show(&effect, |effect| print(&effect.policy));
     Ok(())
 }
 
 async fn show(branch: Option<&str>, api: &Api) -> Result<(), CommandError> {
-    let mut policy = api.get("retention").await?;
+    let mut policy: RetentionPolicy = api.get("retention").await?;
     if let Some(branch) = branch
-        && let Some(own) = api.get(&super::path(branch)).await?.get("retention")
+        && let Some(Retention { bytes: Some(bytes), time: Some(time) }) =
+            api.get::<Branch>(&super::path(branch)).await?.retention
     {
-        policy["bytes"] = own["bytes"].clone();
-        policy["time"] = own["time"].clone();
+        policy.bytes = bytes;
+        policy.time = time;
     }
     api.output.show(&policy, print);
     Ok(())
 }
 
 /// One line for each thing that a change removes.
-fn losses(effect: &Value) -> Vec<String> {
-    let history = list(effect, "lostHistory").iter().map(|loss| {
-        let branch = text(loss, "branch");
-        let kept_from = short_time(loss, "keptFromTime");
-        match short_time(loss, "earliestTime").as_str() {
+fn losses(effect: &RetentionEffect) -> Vec<String> {
+    let history = effect.lost_history.iter().map(|loss| {
+        let branch = &loss.branch;
+        let kept_from = short_time(&loss.kept_from_time);
+        match short_time(&loss.earliest_time).as_str() {
             "" => format!("any history of branch {branch} before {kept_from}"),
             earliest => format!("the history of branch {branch} from {earliest} to {kept_from}"),
         }
     });
-    let purged = list(effect, "purged").iter();
-    history.chain(purged.map(|one| format!("the deleted {} {}", text(one, "kind"), text(one, "formerName")))).collect()
+    let purged = effect.purged.iter();
+    history.chain(purged.map(|one| format!("the deleted {} {}", one.kind, one.former_name))).collect()
 }
 
 /// A field such as `604800s`, in the largest unit that gives a whole number.
-fn duration(policy: &Value, field: &str) -> String {
-    let given = text(policy, field);
+fn duration(given: &str) -> String {
     let Ok(seconds) = given.trim_end_matches('s').parse::<u64>() else { return given.to_owned() };
     let units = [(86_400, "d"), (3_600, "h"), (60, "min")];
     match units.into_iter().find(|(length, _)| seconds > 0 && seconds.is_multiple_of(*length)) {
@@ -115,7 +115,7 @@ fn duration(policy: &Value, field: &str) -> String {
     }
 }
 
-fn print(policy: &Value) {
-    println!("history is kept for {}, and for {} of log", duration(policy, "time"), output::size(&policy["bytes"]));
-    println!("deleted branches and restore points are kept for {}", duration(policy, "keepDeleted"));
+fn print(policy: &RetentionPolicy) {
+    println!("history is kept for {}, and for {} of log", duration(&policy.time), output::size(policy.bytes));
+    println!("deleted branches and restore points are kept for {}", duration(&policy.keep_deleted));
 }

@@ -1,14 +1,15 @@
 //! `alluvium ctl indexes`: the index advisor.
 
 use alluvium_control::admin::percent_encoded;
+use alluvium_control::console::advisor::{
+    IndexAdvice, IndexVerification, UnneededIndex, VerifiedStatement, VerifyRequest,
+};
 use alluvium_process::CommandError;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
-use super::print::{list, number};
-use crate::api::{Api, short_time, text};
+use crate::api::{Api, short_time};
 use crate::branch::OfBranch;
-use crate::output::{cell, printable, size, table};
+use crate::output::{printable, row, size, table};
 
 /// Options of `alluvium ctl indexes`.
 #[derive(Args)]
@@ -44,75 +45,72 @@ pub async fn run(command: IndexCommand, api: &Api) -> Result<(), CommandError> {
         }
         IndexCommand::Verify { of: OfDatabase { of, database }, ids } => {
             let verified =
-                api.scan(&of.path("/indexAdvice:verify"), json!({ "database": database, "ids": ids })).await?;
+                api.scan(&of.path("/indexAdvice:verify"), &VerifyRequest { database: Some(database), ids }).await?;
             api.output.show(&verified, print_verification);
             Ok(())
         }
     }
 }
 
-fn milliseconds(value: &Value) -> String {
-    value
-        .as_f64()
-        .map_or_else(String::new, |ms| if ms.abs() < 100.0 { format!("{ms:.3} ms") } else { format!("{ms:.0} ms") })
+fn milliseconds(ms: f64) -> String {
+    if ms.abs() < 100.0 { format!("{ms:.3} ms") } else { format!("{ms:.0} ms") }
 }
 
-fn print_advice(found: &Value) {
-    for index in list(&found["missing"]) {
-        println!("{}  {};", text(index, "id"), printable(text(index, "definition")));
-        let (gain, writes) = (milliseconds(&index["gainMs"]), milliseconds(&index["writeMs"]));
-        let percent = 100.0 * number(&index["gainShare"]);
+fn print_advice(found: &IndexAdvice) {
+    for index in &found.missing {
+        println!("{}  {};", index.id, printable(&index.definition));
+        let (gain, writes) = (milliseconds(index.gain_ms), milliseconds(index.write_ms));
+        let percent = 100.0 * index.gain_share;
         println!(
             "  saves {gain} ({percent:.1} % of the workload), adds {writes} to writes, size {}",
-            size(&index["bytes"])
+            size(index.bytes)
         );
-        if index["isRedacted"] == true {
+        if index.is_redacted {
             println!("  the view alluvium_missing_indexes has its constants");
         }
-        for helped in list(&index["statements"]) {
-            println!("  {:>12}  {}", milliseconds(&helped["gainMs"]), printable(text(helped, "statement")));
+        for helped in &index.statements {
+            println!("  {:>12}  {}", milliseconds(helped.gain_ms), printable(&helped.statement));
         }
         println!();
     }
-    if list(&found["missing"]).is_empty() {
-        println!("No index is missing for {} recorded statements.\n", found["statementCount"]);
+    if found.missing.is_empty() {
+        println!("No index is missing for {} recorded statements.\n", found.statement_count);
     }
-    let row = |index: &Value| {
+    let row = |index: &UnneededIndex| {
         let reason =
-            index.get("coveredBy").map_or_else(|| "unused".to_owned(), |cover| format!("covered by {}", cell(cover)));
-        let names = ["schema", "table", "name"].map(|field| cell(&index[field]));
-        names.into_iter().chain([reason, cell(&index["scans"]), size(&index["bytes"])]).collect()
+            index.covered_by.as_ref().map_or_else(|| "unused".to_owned(), |cover| format!("covered by {cover}"));
+        row![index.schema, index.table, index.name, reason, index.scans, size(index.bytes)]
     };
-    match list(&found["unneeded"]) {
+    match found.unneeded.as_slice() {
         [] => println!("No index is unused or redundant."),
         unneeded => {
             table(&["schema", "table", "unneeded index", "reason", "scans", "size"], unneeded.iter().map(row));
-            println!("Scans are counted since {}.", short_time(found, "countedSince"));
+            println!("Scans are counted since {}.", short_time(&found.counted_since));
         }
     }
-    list(&found["unreachable"]).iter().for_each(|node| eprintln!("compute {} does not answer", cell(node)));
-    if found["unreadableCount"] != 0 {
-        eprintln!("the workloads of {} processes are left out: they need a cluster token", found["unreadableCount"]);
+    found.unreachable.iter().for_each(|node| eprintln!("compute {node} does not answer"));
+    if found.unreadable_count != 0 {
+        eprintln!("the workloads of {} processes are left out: they need a cluster token", found.unreadable_count);
     }
 }
 
-fn print_verification(found: &Value) {
-    let row = |own: &Value| {
-        let times = ["before", "after"].map(|run| milliseconds(&own[run]["ms"]));
-        let pages = ["before", "after"]
-            .map(|run| own[run]["pages"].as_f64().map_or_else(String::new, |pages| format!("{pages:.0}")));
-        let reason = own.get("skipped").map_or_else(String::new, |reason| format!("(not measured: {}) ", cell(reason)));
-        times.into_iter().chain(pages).chain([cell(&own["calls"]), reason + &cell(&own["statement"])]).collect()
+fn print_verification(found: &IndexVerification) {
+    let row = |own: &VerifiedStatement| {
+        let runs = [own.before, own.after];
+        let times = runs.map(|run| run.map(|run| milliseconds(run.ms)));
+        let pages = runs.map(|run| run.map(|run| format!("{:.0}", run.pages)));
+        let reason = own.skipped.as_ref().map_or_else(String::new, |reason| format!("(not measured: {reason}) "));
+        row![times[0], times[1], pages[0], pages[1], own.calls, reason + &own.statement]
     };
-    match list(&found["statements"]) {
+    match found.statements.as_slice() {
         [] => println!("No recorded statement would use these indexes without others."),
         statements => {
             table(
                 &["before", "after", "pages before", "pages after", "calls", "statement"],
                 statements.iter().map(row),
             );
-            println!("The recorded calls would have saved {}.", milliseconds(&found["gainMs"]));
+            println!("The recorded calls would have saved {}.", milliseconds(found.gain_ms));
         }
     }
-    println!("The build took {}.", milliseconds(&found["buildMs"]));
+    println!("The build took {}.", milliseconds(found.build_ms));
 }

@@ -5,16 +5,18 @@ mod print;
 
 use std::path::{Path, PathBuf};
 
-use alluvium_control::admin::percent_encoded;
+use alluvium_control::admin::{Branch, percent_encoded};
+use alluvium_control::console::{
+    DiffRequest, Endpoints, Explain, Health, Login, SchemaDiff, Session, Signal, SqlAnswer, SqlFailure, SqlRequest,
+};
 use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use alluvium_process::{CommandError, command_error, size};
 use axum::http::Method;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
-use super::api::{Api, text};
 use super::branch::OfBranch;
-use super::output::{fields, printable};
+use crate::api::Api;
+use crate::output::printable;
 
 /// Options of those that read the history.
 #[derive(Args)]
@@ -96,10 +98,10 @@ struct LoginArguments {
 }
 
 impl LoginArguments {
-    /// The fields `user`, `password` and `database` of a request.
-    fn fields(&self) -> Result<Value, CommandError> {
+    /// Returns the login of a request.
+    fn read(&self) -> Result<Login, CommandError> {
         let password = read_password(self.password_file.as_deref())?.or_else(|| std::env::var("PGPASSWORD").ok());
-        Ok(json!({ "user": self.user, "password": password, "database": self.database }))
+        Ok(Login { user: self.user.clone(), password, database: Some(self.database.clone()) })
     }
 }
 
@@ -184,9 +186,10 @@ impl OfHistory {
 }
 
 impl OfSession {
-    async fn signal(&self, api: &Api, verb: &str, print: fn(&Value)) -> Result<(), CommandError> {
-        let (path, body) = (self.of.path(&format!("/sessions:{verb}")), json!({ "pid": self.pid, "node": self.node }));
-        api.call(Method::POST, &path, body).await.map(|session| api.output.show(&session, print))
+    async fn signal(&self, api: &Api, verb: &str, print: fn(&Session)) -> Result<(), CommandError> {
+        let path = self.of.path(&format!("/sessions:{verb}"));
+        let body = Signal { pid: self.pid, node: self.node.clone(), start_time: None };
+        api.call(Method::POST, &path, &body).await.map(|session| api.output.show(&session, print))
     }
 }
 
@@ -196,28 +199,28 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), CommandError>
         ConsoleCommand::Overview => {
             if api.in_process().is_some() {
                 // A page server is known to be gone only after its heartbeat has been watched for this long.
-                api.get("health").await?;
+                api.get::<Health>("health").await?;
                 tokio::time::sleep(DEAD_AFTER).await;
             }
-            let health = api.get("health").await?;
+            let health = api.get::<Health>("health").await?;
             api.output.show(&health, print::health);
-            if health["state"] == "OK" { Ok(()) } else { Err(command_error!("the cluster has problems")) }
+            if health.state == "OK" { Ok(()) } else { Err(command_error!("the cluster has problems")) }
         }
-        ConsoleCommand::Processes => {
-            api.show("processes", |found| {
-                fields(&found["processes"], &["tier", "name", "version", "protocol", "tokens"])
-            })
-            .await
-        }
+        ConsoleCommand::Processes => api.show("processes", print::processes).await,
         ConsoleCommand::Forget { tier, name } => {
             let path = format!("health/{tier}/{}", percent_encoded(&name));
-            api.change(Method::DELETE, &path, Value::Null, format!("{name} is no longer monitored")).await
+            api.change(Method::DELETE, &path, &(), format!("{name} is no longer monitored")).await
         }
         ConsoleCommand::Events { count } => api.show(&format!("events?pageSize={count}"), print::events).await,
         ConsoleCommand::Storage => api.show("storage", print::storage).await,
         ConsoleCommand::Connection(of) => {
-            let mut found = if of.branch == "main" { api.get("endpoints").await? } else { json!({}) };
-            found["connectionString"] = api.get(&of.path("")).await?["connectionString"].take();
+            let endpoints = if of.branch == "main" {
+                api.get("endpoints").await?
+            } else {
+                Endpoints { read_connection_string: None }
+            };
+            let branch: Branch = api.get(&of.path("")).await?;
+            let found = print::Connection { endpoints, connection_string: branch.connection_string };
             api.output.show(&found, print::connection);
             Ok(())
         }
@@ -226,14 +229,14 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), CommandError>
         ConsoleCommand::Locks(of) => api.show(&of.path("/sessions"), print::locks).await,
         ConsoleCommand::Cancel(session) => {
             session
-                .signal(api, "cancel", |found| match found["state"] == "active" {
-                    true => println!("the statement of session {} is cancelled", found["pid"]),
-                    false => println!("session {} runs no statement; `ctl terminate` ends it", found["pid"]),
+                .signal(api, "cancel", |found| match found.state == "active" {
+                    true => println!("the statement of session {} is cancelled", found.pid),
+                    false => println!("session {} runs no statement; `ctl terminate` ends it", found.pid),
                 })
                 .await
         }
         ConsoleCommand::Terminate(session) => {
-            session.signal(api, "terminate", |found| println!("session {} is terminated", found["pid"])).await
+            session.signal(api, "terminate", |found| println!("session {} is terminated", found.pid)).await
         }
         ConsoleCommand::Tables { of, database } => {
             api.show(&of.path(&format!("/tables?database={}", percent_encoded(&database))), print::tables).await
@@ -254,26 +257,27 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), CommandError>
 
 async fn sql(arguments: SqlArguments, api: &Api) -> Result<(), CommandError> {
     let SqlArguments { of, sql, login, explain } = arguments;
-    let mut body = login.fields()?;
-    (body["sql"], body["explain"]) = (json!(sql), json!(explain.map(|mode| mode.to_uppercase())));
-    let answer = api.call(Method::POST, &of.path("/sql"), body).await?;
+    let Login { user, password, database } = login.read()?;
+    let explain = explain.map(|mode| if mode == "analyze" { Explain::Analyze } else { Explain::Plan });
+    let body = SqlRequest { user, password, database, sql, explain };
+    let answer: SqlAnswer = api.call(Method::POST, &of.path("/sql"), &body).await?;
     api.output.show(&answer, print::sql);
-    check_failure(&answer)
+    check_failure(answer.failure.as_ref())
 }
 
 async fn schema_diff(arguments: DiffArguments, api: &Api) -> Result<(), CommandError> {
     let DiffArguments { base, branch, login, base_password_file } = arguments;
     let base_password = read_password(base_password_file.as_deref())?;
-    let body = json!({ "base": base, "login": login.fields()?, "basePassword": base_password });
-    let answer = api.call(Method::POST, &OfBranch { branch }.path("/schema:diff"), body).await?;
-    check_failure(&answer)?;
+    let body = DiffRequest { base, login: login.read()?, base_password };
+    let answer: SchemaDiff = api.call(Method::POST, &OfBranch { branch }.path("/schema:diff"), &body).await?;
+    check_failure(answer.failure.as_ref())?;
     api.output.show(&answer, print::schema_diff);
     Ok(())
 }
 
-fn check_failure(answer: &Value) -> Result<(), CommandError> {
-    match &answer["failure"] {
-        Value::Null => Ok(()),
-        failure => Err(command_error!("{}: {}", text(failure, "sqlstate"), printable(text(failure, "message")))),
+fn check_failure(failure: Option<&SqlFailure>) -> Result<(), CommandError> {
+    match failure {
+        None => Ok(()),
+        Some(failure) => Err(command_error!("{}: {}", failure.sqlstate, printable(&failure.message))),
     }
 }

@@ -1,236 +1,281 @@
 //! The admin API's answers as tables for a terminal.
 
+use std::collections::BTreeMap;
+
+use alluvium_control::admin::RunningProcesses;
+use alluvium_control::console::{
+    BranchStorage, CacheTier, Charts, ClusterStorage, Endpoints, Events, Flow, Flows, Health, Insights, LoadShare,
+    Plans, Roles, SchemaDiff, Sessions, ShardStorage, SqlAnswer, StatementInsight, Table, Tables,
+};
+use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::{short_time, text};
-use crate::output::{cell, fields, printable, size, table};
+use crate::api::short_time;
+use crate::output::{cell, printable, row, size, table};
 
 /// Statements that `ctl insights` shows.
 const TOP_STATEMENTS: usize = 20;
 
-pub fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+pub fn processes(found: &RunningProcesses) {
+    let rows = found.processes.iter().map(|one| row![one.tier, one.name, one.version, one.protocol, one.tokens]);
+    table(&["tier", "name", "version", "protocol", "tokens"], rows);
 }
 
-pub fn number(value: &Value) -> f64 {
-    value.as_f64().unwrap_or(0.0)
-}
-
-pub fn health(found: &Value) {
-    if !list(&found["processes"]).is_empty() {
-        fields(&found["processes"], &["tier", "id", "state", "address", "detail"]);
+pub fn health(found: &Health) {
+    if !found.processes.is_empty() {
+        let rows = found.processes.iter().map(|one| row![one.tier, one.id, one.state, one.address, one.detail]);
+        table(&["tier", "id", "state", "address", "detail"], rows);
         println!();
     }
-    for problem in list(&found["problems"]) {
-        println!("{}: {}", text(problem, "severity"), printable(text(problem, "message")));
-        println!("  {}", text(problem, "advice"));
+    for problem in &found.problems {
+        println!("{}: {}", cell(&problem.severity), printable(&problem.message));
+        println!("  {}", problem.advice);
     }
-    if found["state"] == "OK" {
+    if found.state == "OK" {
         println!("The cluster is healthy.");
     }
 }
 
-pub fn events(found: &Value) {
-    let row = |event: &Value| {
-        let fields = ["severity", "kind", "actor", "message"].map(|field| cell(&event[field]));
-        [short_time(event, "time")].into_iter().chain(fields).collect()
-    };
-    table(&["time", "severity", "kind", "actor", "message"], list(&found["events"]).iter().rev().map(row));
+pub fn events(found: &Events) {
+    let oldest_first = found.events.iter().rev();
+    let rows = oldest_first.map(|one| row![short_time(&one.time), one.severity, one.kind, one.actor, one.message]);
+    table(&["time", "severity", "kind", "actor", "message"], rows);
 }
 
-pub fn flows(found: &Value) {
-    let row = |flow: &Value| {
-        let lag = flow["lagSeconds"].as_f64().map(|seconds| format!("{seconds:.1} s"));
-        let lag = lag.or_else(|| flow.get("retainedBytes").map(size)).unwrap_or_default();
-        let names = ["kind", "database", "name", "state"].map(|field| cell(&flow[field]));
-        names
-            .into_iter()
-            .chain([lag, cell(&flow["detail"]), cell(flow.get("error").unwrap_or(&flow["stopped"]))])
-            .collect()
+pub fn flows(found: &Flows) {
+    let row = |flow: &Flow| {
+        let lag = flow.lag_seconds.map(|seconds| format!("{seconds:.1} s")).or_else(|| flow.retained_bytes.map(size));
+        let error = flow.error.as_ref().or(flow.stopped.as_ref());
+        row![flow.kind, flow.database, flow.name, flow.state, lag, flow.detail, error]
     };
-    table(&["kind", "database", "name", "state", "lag", "detail", "error"], list(&found["flows"]).iter().map(row));
-    list(&found["unreachable"]).iter().for_each(|node| eprintln!("compute {} does not answer", cell(node)));
+    table(&["kind", "database", "name", "state", "lag", "detail", "error"], found.flows.iter().map(row));
+    found.unreachable.iter().for_each(|node| eprintln!("compute {node} does not answer"));
 }
 
-pub fn storage(found: &Value) {
-    let branches = list(&found["branches"]);
-    let of_branch = |branch: &Value| {
-        let sizes = ["presentBytes", "historyBytes", "ownBytes"].map(|field| size(&branch[field]));
-        [cell(&branch["branch"])].into_iter().chain(sizes).collect()
-    };
-    table(&["branch", "present", "history", "own"], branches.iter().map(of_branch));
+pub fn storage(found: &ClusterStorage) {
+    let of_branch =
+        |one: &BranchStorage| row![one.branch, size(one.present_bytes), size(one.history_bytes), size(one.own_bytes)];
+    table(&["branch", "present", "history", "own"], found.branches.iter().map(of_branch));
     println!();
-    let of_shard = |branch: &Value, shard: &Value| {
-        let names = [&branch["branch"], &shard["shard"], &shard["state"], &shard["owner"]].map(cell);
-        let sizes = ["presentBytes", "historyBytes"].map(|field| size(&shard[field]));
-        let rest = ["layers", "garbageObjects", "horizonLsn", "durableLsn", "detail"].map(|field| cell(&shard[field]));
-        [&names[..], &sizes, &rest].concat()
+    let of_shard = |branch: &BranchStorage, shard: &ShardStorage| {
+        row![
+            branch.branch,
+            shard.shard,
+            shard.state,
+            shard.owner,
+            size(shard.present_bytes),
+            size(shard.history_bytes),
+            shard.layers,
+            shard.garbage_objects,
+            shard.horizon_lsn,
+            shard.durable_lsn,
+            shard.detail
+        ]
     };
     table(
         &[
             "branch", "shard", "state", "owner", "present", "history", "layers", "garbage", "horizon", "durable",
             "detail",
         ],
-        branches.iter().flat_map(|branch| list(&branch["shards"]).iter().map(|shard| of_shard(branch, shard))),
+        found.branches.iter().flat_map(|branch| branch.shards.iter().map(|shard| of_shard(branch, shard))),
     );
 }
 
-pub fn connection(found: &Value) {
-    println!("writes  {}", found["connectionString"].as_str().unwrap_or("unknown: set --write-address"));
-    if let Some(reads) = found["readConnectionString"].as_str() {
+/// The result of `ctl connection`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Connection {
+    #[serde(flatten)]
+    pub endpoints: Endpoints,
+    pub connection_string: Option<String>,
+}
+
+pub fn connection(found: &Connection) {
+    println!("writes  {}", found.connection_string.as_deref().unwrap_or("unknown: set --write-address"));
+    if let Some(reads) = &found.endpoints.read_connection_string {
         println!("reads   {reads}");
     }
 }
 
-fn unreachable(found: &Value) {
-    list(&found["unreachable"]).iter().for_each(|node| println!("compute {} does not answer", cell(node)));
+fn unreachable(nodes: &[String]) {
+    nodes.iter().for_each(|node| println!("compute {node} does not answer"));
 }
 
-pub fn sessions(found: &Value) {
-    let names =
+pub fn sessions(found: &Sessions) {
+    let headings =
         ["node", "pid", "user", "database", "client", "state", "wait", "blockedBy", "statementSeconds", "statement"];
-    fields(&found["sessions"], &names);
-    unreachable(found);
+    let rows = found.sessions.iter().map(|one| {
+        row![
+            one.node,
+            one.pid,
+            one.user,
+            one.database,
+            one.client,
+            one.state,
+            one.wait,
+            one.blocked_by,
+            one.statement_seconds,
+            one.statement
+        ]
+    });
+    table(&headings, rows);
+    unreachable(&found.unreachable);
 }
 
-pub fn locks(found: &Value) {
-    fields(&found["locks"], &["node", "pid", "kind", "object", "mode", "granted"]);
-    unreachable(found);
+pub fn locks(found: &Sessions) {
+    let rows =
+        found.locks.iter().map(|lock| row![lock.node, lock.pid, lock.kind, lock.object, lock.mode, lock.granted]);
+    table(&["node", "pid", "kind", "object", "mode", "granted"], rows);
+    unreachable(&found.unreachable);
 }
 
-pub fn tables(found: &Value) {
-    let row = |one: &Value| {
-        let names = ["schema", "name", "owner", "rows"].map(|name| cell(&one[name]));
-        let index_scans: u64 = list(&one["indexes"]).iter().filter_map(|index| index["scans"].as_u64()).sum();
-        let unused = list(&one["indexes"]).iter().filter(|index| index["scans"] == 0 && index["isConstraint"] == false);
-        let unused = unused.map(|index| cell(&index["name"])).collect::<Vec<_>>().join(", ");
-        let usage = [cell(&one["sequentialScans"]), index_scans.to_string(), unused];
-        names
-            .into_iter()
-            .chain([size(&one["tableBytes"]), size(&one["indexBytes"])])
-            .chain(usage)
-            .collect::<Vec<String>>()
+pub fn tables(found: &Tables) {
+    let row = |one: &Table| {
+        let index_scans: u64 = one.indexes.iter().map(|index| index.scans).sum();
+        let unused = one.indexes.iter().filter(|index| index.scans == 0 && !index.is_constraint);
+        let unused = unused.map(|index| index.name.as_str()).collect::<Vec<_>>().join(", ");
+        row![
+            one.schema,
+            one.name,
+            one.owner,
+            one.rows,
+            size(one.table_bytes),
+            size(one.index_bytes),
+            one.sequential_scans,
+            index_scans,
+            unused
+        ]
     };
     let headings =
         ["schema", "name", "owner", "rows", "table", "indexes", "seq scans", "index scans", "unused indexes"];
-    table(&headings, list(&found["tables"]).iter().map(row));
-    println!("\ntables: {}, size: {} (estimates)", found["tableCount"], size(&found["totalBytes"]));
-    if found["countedComputes"] != 0 {
-        println!("computes: {}, scans counted since: {}", found["countedComputes"], short_time(found, "countedSince"));
+    table(&headings, found.tables.iter().map(row));
+    println!("\ntables: {}, size: {} (estimates)", found.table_count, size(found.total_bytes));
+    if found.counted_computes != 0 {
+        println!("computes: {}, scans counted since: {}", found.counted_computes, short_time(&found.counted_since));
     }
-    unreachable(found);
+    unreachable(&found.unreachable);
 }
 
 /// The shares of the wait events, the largest first.
-fn waits(found: &Value) -> String {
-    let all = found["waits"].as_object().into_iter().flatten();
-    let mut shares: Vec<_> =
-        all.map(|(name, seconds)| (name, 100.0 * number(seconds) / number(&found["loadSeconds"]))).collect();
+fn waits(seconds: &BTreeMap<String, f64>, load_seconds: f64) -> String {
+    let mut shares: Vec<_> = seconds.iter().map(|(name, seconds)| (name, 100.0 * seconds / load_seconds)).collect();
     shares.sort_by(|one, other| other.1.total_cmp(&one.1));
     shares.iter().map(|(name, share)| format!("{name} {share:.0}%")).collect::<Vec<_>>().join(", ")
 }
 
-pub fn insights(found: &Value) {
-    let seconds = number(&found["observedSeconds"]);
-    let active = |one: &Value| format!("{:.2}", number(&one["loadSeconds"]) / seconds.max(1.0));
-    println!("{} active sessions on average over {seconds} s   {}\n", active(found), waits(found));
-    let row = |one: &Value| {
-        let calls = number(&one["calls"]);
-        let mean = if calls > 0.0 { format!("{:.2}", number(&one["totalMs"]) / calls) } else { String::new() };
-        vec![active(one), waits(one), cell(&one["calls"]), mean, cell(&one["database"]), cell(&one["statement"])]
+pub fn insights(found: &Insights) {
+    let seconds = found.observed_seconds;
+    let active = |load_seconds: f64| format!("{:.2}", load_seconds / seconds.max(1) as f64);
+    let all_waits = waits(&found.waits, found.load_seconds);
+    println!("{} active sessions on average over {seconds} s   {all_waits}\n", active(found.load_seconds));
+    let row = |one: &StatementInsight| {
+        let mean = (one.calls > 0).then(|| format!("{:.2}", one.total_ms / one.calls as f64));
+        row![
+            active(one.load_seconds),
+            waits(&one.waits, one.load_seconds),
+            one.calls,
+            mean,
+            one.database,
+            one.statement
+        ]
     };
-    let statements = list(&found["statements"]).iter().take(TOP_STATEMENTS);
+    let statements = found.statements.iter().take(TOP_STATEMENTS);
     table(&["load", "waits", "calls", "mean ms", "database", "statement"], statements.map(row));
     println!();
-    for (heading, field) in [("role", "roles"), ("application", "applications"), ("address", "addresses")] {
-        let row = |one: &Value| vec![active(one), waits(one), one.get("name").map_or("(others)".to_owned(), cell)];
-        table(&["load", "waits", heading], list(&found[field]).iter().map(row));
+    for (heading, shares) in
+        [("role", &found.roles), ("application", &found.applications), ("address", &found.addresses)]
+    {
+        let row = |one: &LoadShare| {
+            let name = one.name.as_deref().unwrap_or("(others)");
+            row![active(one.load_seconds), waits(&one.waits, one.load_seconds), name]
+        };
+        table(&["load", "waits", heading], shares.iter().map(row));
         println!();
     }
-    let row = |tier: &Value| {
-        let rate = tier["hitRate"].as_f64().map(|rate| format!("{:.2}%", 100.0 * rate));
-        vec![cell(&tier["tier"]), cell(&tier["pages"]), rate.unwrap_or_default()]
-    };
-    table(&["tier", "pages", "hit rate"], list(&found["cacheTiers"]).iter().map(row));
-    println!("\nworking set {}, cache in memory {}", size(&found["workingSetBytes"]), size(&found["cacheBytes"]));
+    let row = |tier: &CacheTier| row![tier.tier, tier.pages, tier.hit_rate.map(|rate| format!("{:.2}%", 100.0 * rate))];
+    table(&["tier", "pages", "hit rate"], found.cache_tiers.iter().map(row));
+    println!("\nworking set {}, cache in memory {}", size(found.working_set_bytes), size(found.cache_bytes));
 }
 
-pub fn plans(found: &Value) {
-    for plan in list(&found["plans"]) {
-        let (calls, total_ms) = (number(&plan["calls"]), number(&plan["totalMs"]));
-        let mean = if calls > 0.0 { format!(", mean {:.3} ms", total_ms / calls) } else { String::new() };
-        let change = plan.get("previousPlanId").map(|id| format!(", CHANGED from {}", cell(id))).unwrap_or_default();
-        let [id, node, role, database, statement] =
-            ["planId", "node", "role", "database", "statement"].map(|field| printable(text(plan, field)));
-        println!("{statement}\n  plan {id}{change}; {role} in {database} on {node}");
-        println!("  {} to {}, {calls} calls{mean}", short_time(plan, "firstUseTime"), short_time(plan, "lastUseTime"));
-        text(plan, "plan").lines().for_each(|line| println!("    {}", printable(line)));
+pub fn plans(found: &Plans) {
+    for plan in &found.plans {
+        let calls = plan.calls;
+        let mean = if calls > 0 { format!(", mean {:.3} ms", plan.total_ms / calls as f64) } else { String::new() };
+        let change = plan.previous_plan_id.as_ref().map(|id| format!(", CHANGED from {id}")).unwrap_or_default();
+        let origin = format!("plan {}{change}; {} in {} on {}", plan.plan_id, plan.role, plan.database, plan.node);
+        println!("{}\n  {}", printable(&plan.statement), printable(&origin));
+        println!("  {} to {}, {calls} calls{mean}", short_time(&plan.first_use_time), short_time(&plan.last_use_time));
+        cell(&plan.plan).lines().for_each(|line| println!("    {}", printable(line)));
         println!();
     }
-    println!("plans: {}", list(&found["plans"]).len());
-    unreachable(found);
+    println!("plans: {}", found.plans.len());
+    unreachable(&found.unreachable);
 }
 
-pub fn roles(found: &Value) {
-    fields(&found["roles"], &["name", "attributes", "hasPassword", "memberOf"]);
+pub fn roles(found: &Roles) {
+    let rows = found.roles.iter().map(|role| row![role.name, role.attributes, role.has_password, role.member_of]);
+    table(&["name", "attributes", "hasPassword", "memberOf"], rows);
     println!();
-    fields(&found["databases"], &["name", "owner", "collation", "allowsConnections"]);
-    println!("\nroles: {}, databases: {}", found["roleCount"], list(&found["databases"]).len());
+    let rows = found.databases.iter().map(|one| row![one.name, one.owner, one.collation, one.allows_connections]);
+    table(&["name", "owner", "collation", "allowsConnections"], rows);
+    println!("\nroles: {}, databases: {}", found.role_count, found.databases.len());
 }
 
-pub fn schema_diff(found: &Value) {
-    let differences = list(&found["differences"]);
-    for one in differences {
-        let part = one.get("part").map(|part| format!(" {} of", cell(part))).unwrap_or_default();
-        let title =
-            format!("{} {}{part} {}", text(one, "change").to_lowercase(), text(one, "kind"), text(one, "object"));
+pub fn schema_diff(found: &SchemaDiff) {
+    for one in &found.differences {
+        let part = if one.part.is_empty() { String::new() } else { format!(" {} of", one.part) };
+        let title = format!("{} {}{part} {}", one.change.to_lowercase(), one.kind, one.object);
         println!("{}", printable(&title));
-        for (sign, side) in [('-', "before"), ('+', "after")] {
-            text(one, side).lines().for_each(|line| println!("  {sign} {}", printable(line)));
+        for (sign, side) in [('-', &one.before), ('+', &one.after)] {
+            cell(side).lines().for_each(|line| println!("  {sign} {}", printable(line)));
         }
     }
-    match found["differenceCount"].as_u64().unwrap_or(0) {
+    match found.difference_count {
         0 => println!("The schemas are equal."),
-        count => println!("\ndifferences: {} of {count}", differences.len()),
+        count => println!("\ndifferences: {} of {count}", found.differences.len()),
     }
 }
 
-pub fn charts(found: &Value) {
-    let all = list(&found["charts"])
-        .iter()
-        .flat_map(|chart| list(&chart["series"]).iter().map(move |series| (chart, series)));
+pub fn charts(found: &Charts) {
+    let all = found.charts.iter().flat_map(|chart| chart.series.iter().map(move |series| (chart, series)));
     let rows = all.filter_map(|(chart, series)| {
-        let values: Vec<f64> = list(&series["values"]).iter().filter_map(Value::as_f64).collect();
-        let (mean, highest) =
-            (values.iter().sum::<f64>() / values.len() as f64, values.iter().copied().fold(0.0, f64::max));
-        let [last, mean, highest] = [*values.last()?, mean, highest].map(|value| format!("{value:.2}"));
-        Some(vec![cell(&chart["name"]), text(chart, "unit").to_lowercase(), last, mean, highest, cell(&series["name"])])
+        let values: Vec<f64> = series.values.iter().flatten().copied().collect();
+        let last = format!("{:.2}", values.last()?);
+        let mean = format!("{:.2}", values.iter().sum::<f64>() / values.len() as f64);
+        let highest = format!("{:.2}", values.iter().copied().fold(0.0, f64::max));
+        Some(row![chart.name, cell(&chart.unit).to_lowercase(), last, mean, highest, series.name])
     });
     table(&["chart", "unit", "last", "mean", "highest", "series"], rows);
 }
 
-pub fn sql(found: &Value) {
-    for result in list(&found["results"]) {
-        let (columns, rows) = (list(&result["columns"]), list(&result["rows"]));
-        if columns.is_empty() {
-            println!("done; rows affected: {}", result["rowCount"]);
+pub fn sql(found: &SqlAnswer) {
+    for result in &found.results {
+        if result.columns.is_empty() {
+            println!("done; rows affected: {}", result.row_count);
             continue;
         }
-        let names: Vec<&str> = columns.iter().filter_map(Value::as_str).collect();
-        table(&names, rows.iter().map(|row| list(row).iter().map(cell).collect()));
-        println!("(rows: {} of {})", rows.len(), result["rowCount"]);
+        let names: Vec<&str> = result.columns.iter().map(String::as_str).collect();
+        table(&names, result.rows.iter().map(|row| row.iter().map(cell).collect()));
+        println!("(rows: {} of {})", result.rows.len(), result.row_count);
     }
-    let mut nodes = vec![(&found["plan"][0]["Plan"], 0)];
+    if let Some(plan) = &found.plan {
+        explained(plan);
+    }
+    for line in found.notices.iter().chain(found.failure.iter().flat_map(|failure| &failure.details)) {
+        println!("{}", printable(line));
+    }
+}
+
+/// Prints the output of `EXPLAIN (FORMAT JSON)`. PostgreSQL defines its keys, and each kind of node has others, so it has no type.
+fn explained(plan: &Value) {
+    let mut nodes = vec![(&plan[0]["Plan"], 0)];
     while let Some((node, depth)) = nodes.pop() {
         let Some(properties) = node.as_object() else { continue };
         let indent = "   ".repeat(depth);
-        println!("{indent}-> {}", printable(text(node, "Node Type")));
+        println!("{indent}-> {}", printable(&cell(&node["Node Type"])));
         for (name, value) in properties.iter().filter(|(name, _)| !["Node Type", "Plans"].contains(&name.as_str())) {
             println!("{indent}     {name}: {}", printable(&cell(value)));
         }
-        nodes.extend(list(&node["Plans"]).iter().rev().map(|child| (child, depth + 1)));
-    }
-    for line in list(&found["notices"]).iter().chain(list(&found["failure"]["details"])) {
-        println!("{}", printable(&cell(line)));
+        nodes.extend(node["Plans"].as_array().into_iter().flatten().rev().map(|child| (child, depth + 1)));
     }
 }

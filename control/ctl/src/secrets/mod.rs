@@ -15,15 +15,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use alluvium_cluster::health::processes::REPORT_EVERY;
+use alluvium_control::admin::{RunningProcess, RunningProcesses};
 use alluvium_process::tokens::{fingerprint, sha256};
 use alluvium_process::{CommandError, Context, command_error, tokens};
 use axum::http::Method;
 use clap::{Args, ValueEnum};
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::api::{Api, ApiArguments, list, text};
-use super::output::Output;
+use crate::api::{Api, ApiArguments, Empty};
+use crate::output::Output;
 
 const CLUSTER_TOKEN: &str = "cluster-token";
 /// The new cluster token, while a rotation is under way.
@@ -261,10 +261,12 @@ impl Files {
 
     /// Prints these files' secrets.
     fn show(&self, names: &[&str], output: Output) -> Result<(), CommandError> {
-        let (mut secrets, mut lines) = (json!({}), String::new());
+        let mut secrets = serde_json::Map::new();
+        let mut lines = String::new();
         for (name, field, label) in SHOWN.iter().filter(|(name, ..)| names.contains(name) && self.has(name)) {
-            secrets[field] = self.read(name)?.into();
-            lines += &format!("{label:<32} {}\n", text(&secrets, field));
+            let secret = self.read(name)?;
+            lines += &format!("{label:<32} {secret}\n");
+            secrets.insert((*field).to_owned(), secret.into());
         }
         output.show(&secrets, |_| print!("{lines}"));
         Ok(())
@@ -396,7 +398,7 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
         };
         output.note(format!("{name}: all {} processes have the tokens {shown}", watcher.wait_for(&tokens).await?));
         if step == Step::Drop {
-            watcher.api.call(Method::POST, "tokenRotations", Value::Null).await?;
+            watcher.api.call::<Empty>(Method::POST, "tokenRotations", &()).await?;
         }
     }
     files.show(&MANAGED.map(|(_, name)| name), output)
@@ -439,15 +441,14 @@ impl Watcher {
     }
 
     /// The processes that do not report the `wanted` fingerprints.
-    fn late(&mut self, found: &Value, wanted: &[String]) -> Vec<String> {
-        let key = |process: &Value| format!("{} {}", text(process, "tier"), text(process, "name"));
-        let found = list(found, "processes");
+    fn late(&mut self, found: &RunningProcesses, wanted: &[String]) -> Vec<String> {
+        let key = |process: &RunningProcess| format!("{} {}", process.tier, process.name);
+        let found = &found.processes;
         self.seen.extend(found.iter().map(key));
         let follows = |seen: &&String| {
             let mut reports = found.iter().filter(|process| key(process) == **seen).peekable();
             // `alluvium dev` has no cluster token.
-            reports.peek().is_some()
-                && reports.all(|process| process["tier"] == "dev" || process["tokens"] == json!(wanted))
+            reports.peek().is_some() && reports.all(|process| process.tier == "dev" || process.tokens == wanted)
         };
         self.seen.iter().filter(|seen| !follows(seen)).cloned().collect()
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::parameters::Parameters;
@@ -21,75 +21,75 @@ const MAX_STATEMENTS: usize = 50;
 pub(super) const CACHE_TIERS: [&str; 4] = ["memory", "disk cache", "cache nodes", "page servers"];
 
 /// The share of one statement in the load.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct StatementInsight {
+pub struct StatementInsight {
     /// The database.
-    pub(super) database: String,
+    pub database: String,
     /// The beginning of the statement, without literals.
-    pub(super) statement: String,
+    pub statement: String,
     /// Time that sessions spent in it, from four samples a second. Includes waits, and executions that failed or still run.
-    load_seconds: f64,
+    pub load_seconds: f64,
     /// That time by wait event.
-    waits: BTreeMap<String, f64>,
+    pub waits: BTreeMap<String, f64>,
     /// Executions that completed in intervals in which it was among the 16 costliest statements of its compute.
-    calls: u64,
+    pub calls: u64,
     /// The rows of these executions.
-    rows: u64,
+    pub rows: u64,
     /// The total time of these executions.
-    total_ms: f64,
+    pub total_ms: f64,
 }
 
 /// The share of one role, application or client address in the load.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct LoadShare {
+pub struct LoadShare {
     /// Its name, which is empty for sessions without one. Absent for the sum of all others.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) name: Option<String>,
+    pub name: Option<String>,
     /// Time that its sessions spent in statements.
-    load_seconds: f64,
+    pub load_seconds: f64,
     /// That time by wait event.
-    waits: BTreeMap<String, f64>,
+    pub waits: BTreeMap<String, f64>,
 }
 
 /// The page reads that one cache tier served.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct CacheTier {
+pub struct CacheTier {
     /// `memory`, `disk cache`, `cache nodes` or `page servers`.
-    tier: String,
+    pub tier: String,
     /// The number of pages served.
-    pages: u64,
+    pub pages: u64,
     /// The share, 0 to 1, of the reads that missed all faster tiers. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    hit_rate: Option<f64>,
+    pub hit_rate: Option<f64>,
 }
 
 /// The load of a branch over some time.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Insights {
+pub struct Insights {
     /// The part of the time for which there is history.
-    observed_seconds: u64,
+    pub observed_seconds: u64,
     /// Time that sessions spent in statements. Divided by `observedSeconds` it is the average number of active sessions.
-    load_seconds: f64,
+    pub load_seconds: f64,
     /// That time by wait event.
-    waits: BTreeMap<String, f64>,
+    pub waits: BTreeMap<String, f64>,
     /// The 50 statements with the highest load.
-    pub(super) statements: Vec<StatementInsight>,
+    pub statements: Vec<StatementInsight>,
     /// The 20 roles with the highest load, by the role that has logged in.
-    roles: Vec<LoadShare>,
+    pub roles: Vec<LoadShare>,
     /// The same by `application_name`.
-    applications: Vec<LoadShare>,
+    pub applications: Vec<LoadShare>,
     /// The same by client address, without the port.
-    addresses: Vec<LoadShare>,
+    pub addresses: Vec<LoadShare>,
     /// Reads of pages, from the fastest tier to the slowest.
-    cache_tiers: Vec<CacheTier>,
+    pub cache_tiers: Vec<CacheTier>,
     /// Distinct pages that were used in the last five minutes, on the compute that used the most.
-    working_set_bytes: u64,
+    pub working_set_bytes: u64,
     /// Capacity of that compute's page cache in memory.
-    cache_bytes: u64,
+    pub cache_bytes: u64,
 }
 
 /// The share of one tier in the reads that reached it.

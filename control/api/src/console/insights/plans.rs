@@ -85,12 +85,12 @@ impl Console {
 }
 
 /// Plans of a branch: those of its running computes, and stored ones of the last 30 days.
-#[derive(Default, Serialize, ToSchema)]
-pub(in crate::console) struct Plans {
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct Plans {
     /// The newest 200, the newest first.
-    pub(in crate::console) plans: Vec<Plan>,
+    pub plans: Vec<Plan>,
     /// Compute processes that did not answer.
-    unreachable: Vec<String>,
+    pub unreachable: Vec<String>,
 }
 
 /// Lists the plans of one statement, or else the changes of plans of all statements. It starts no compute.

@@ -25,47 +25,47 @@ const MAX_DIFFERENCES: usize = 5000;
 const MAX_ANSWER_BYTES: usize = 8 << 20;
 
 /// The two sides of a comparison.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct DiffRequest {
+pub struct DiffRequest {
     /// The branch to compare with.
-    base: String,
-    login: Login,
+    pub base: String,
+    pub login: Login,
     /// The role's password on the base, if it differs.
-    base_password: Option<String>,
+    pub base_password: Option<String>,
 }
 
 /// One object, or one part of an object, that differs.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
-struct Difference {
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Difference {
     /// `ADDED`, `REMOVED` or `CHANGED`, on the way from the base to the branch.
-    change: &'static str,
+    pub change: String,
     /// Such as `table`, `column`, `constraint`, `index`, `view`, `function`, `trigger`, `policy`, `type`, `sequence` or `privileges`.
-    kind: String,
+    pub kind: String,
     /// The qualified name of the object, or of the one that it is a part of.
-    object: String,
+    pub object: String,
     /// The name of the part, such as a column. For privileges, the grantee.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    part: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub part: String,
     /// The definition on the base.
     #[serde(skip_serializing_if = "Option::is_none")]
-    before: Option<String>,
+    pub before: Option<String>,
     /// The definition on the branch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<String>,
+    pub after: Option<String>,
 }
 
 /// The differences between two schemas. Database errors, including a failed login, are reported here and not as HTTP errors.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct SchemaDiff {
+pub struct SchemaDiff {
     /// The first differences by object: at most 5,000, and 8 MiB.
-    differences: Vec<Difference>,
+    pub differences: Vec<Difference>,
     /// The number of all differences.
-    difference_count: u64,
+    pub difference_count: u64,
     /// The error that has ended the comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<SqlFailure>,
+    pub failure: Option<SqlFailure>,
 }
 
 /// Definitions by object, the number of the query that lists them, kind and part.
@@ -102,7 +102,7 @@ fn compare(base: &Schema, branch: &Schema) -> SchemaDiff {
         };
         let (kind, object, part) = (kind.clone(), object.clone(), part.clone());
         diff.differences.push(Difference {
-            change,
+            change: change.to_owned(),
             kind,
             object,
             part,

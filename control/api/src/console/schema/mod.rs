@@ -6,22 +6,22 @@ pub(super) mod diff;
 pub(super) mod roles;
 pub(super) mod tables;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{SqlRequest, invalid};
 use crate::admin::ErrorBody;
 
 /// The database role that a request acts as.
-#[derive(Clone, Deserialize, ToSchema)]
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct Login {
+pub struct Login {
     /// The role.
-    user: String,
+    pub user: String,
     /// The role's password. It is optional only in `alluvium dev` without tokens.
-    password: Option<String>,
+    pub password: Option<String>,
     /// The database to connect to; postgres by default.
-    database: Option<String>,
+    pub database: Option<String>,
 }
 
 impl Login {
