@@ -10,6 +10,7 @@ use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_catalog::changes::{Change, ChangeReader, Route, RowChange, Value};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
 use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
+use alluvium_services::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::{BranchId, Lsn};
@@ -38,7 +39,7 @@ impl Bed {
         let begun = Instant::now();
         let clock = move || begun.elapsed().as_micros() as i64;
         let server = Arc::new(
-            Server::open(compute.clone(), temporary.path().to_owned(), Arc::new(clock)).expect("the store opens"),
+            open_server(compute.clone(), temporary.path().to_owned(), Arc::new(clock)).expect("the store opens"),
         );
         let bed = Self { server, compute, runtime, _temporary: temporary };
         bed.run(&mut connect(&bed.server), setup).expect("the setup runs");

@@ -2,6 +2,8 @@
 //!
 //! Each test lists *all* offenders, with the file and the rule, so that one run is enough to mend them.
 
+mod imports;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -28,12 +30,16 @@ const CRATES: &[&str] = &[
     "sql/plpgsql",
     "sql/decoding",
     "sql/session",
+    "services/advisor",
+    "services/inspection",
+    "services/maintenance",
+    "services/replication",
+    "services",
     "sql",
     "compute/columnar",
     "compute/engine",
     "compute/failover",
     "compute/wire",
-    "compute/replication",
     "compute/node",
     "control/import",
     "control/api",
@@ -86,6 +92,10 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("sql/settings", &["planner", "executor"]),
+    ("services/advisor", &["tokio", "tonic", "axum"]),
+    ("services/inspection", &["tokio", "tonic", "axum"]),
+    ("services/maintenance", &["tokio", "tonic", "axum"]),
+    ("services", &["proto", "transport", "logstore", "pageserver", "raft", "object_store"]),
     (
         "compute/engine",
         &[
@@ -120,6 +130,7 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("storage/src", &["tokio::net", "std::net", "TcpStream"], "storage opens no socket"),
     ("storage/src", &["Instant::now", "SystemTime::now"], "storage reads no clock"),
     ("sql", &["thread_local!"], "a statement's context is passed, since its thread may change"),
+    ("services", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("sql", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
     (
         "logstore/src",
@@ -395,7 +406,7 @@ fn unsupervised_work(source: &str) -> Vec<usize> {
 /// Clippy's list of banned methods is one for the whole workspace, and the other tiers run no statements.
 #[test]
 fn statements_reach_other_threads_only_by_a_handoff() {
-    const REACHED: [&str; 3] = ["sql/", "compute/", "storage/"];
+    const REACHED: [&str; 4] = ["sql/", "services/", "compute/", "storage/"];
     /// The first has no SQL, and the second is the model of a test.
     const NOT_REACHED: [&str; 2] = ["compute/failover/", "compute/engine/src/sync/model.rs"];
     assert_eq!(
@@ -431,7 +442,7 @@ fn arrays_and_rows_are_made_by_the_builder() {
         // Values that the catalog, the samples or the dimensions of a cube bound.
         "sql/catalog/src/system/",
         "sql/ddl/src/trigger/event/journal.rs",
-        "sql/session/src/monitoring/advisor/mod.rs",
+        "services/advisor/src/views.rs",
         "sql/types/src/functions/extensions/cube/functions.rs",
     ];
     let is_excused = |path: &str| is_test(path) || EXCUSED.iter().any(|start| path.starts_with(start));

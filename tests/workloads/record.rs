@@ -16,6 +16,7 @@ use alluvium_logstore::client::LogClient;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_services::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
@@ -204,7 +205,7 @@ fn work(server: &Arc<Server>, rounds: u64) {
 
 fn open(store: Arc<dyn Store>) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
-    Arc::new(Server::open(store, directory, Arc::new(|| 0)).expect("the catalog opens"))
+    Arc::new(open_server(store, directory, Arc::new(|| 0)).expect("the catalog opens"))
 }
 
 fn runtime() -> Runtime {

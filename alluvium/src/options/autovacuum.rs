@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_maintenance::AutoAnalyzeSettings;
 use alluvium_process::{CommandError, command_error, size};
-use alluvium_session::AutoAnalyzeSettings;
 use clap::Args;
 
 /// The conditions under which tables are analyzed.

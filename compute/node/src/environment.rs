@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::Subscription;
-use alluvium_session::Publisher;
+use alluvium_replication::Publisher;
 use alluvium_storage::object::RetryPolicy;
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};

@@ -32,7 +32,9 @@ use alluvium_base::store::Store;
 use alluvium_cluster::Storage;
 use alluvium_compute::blocking::blocking;
 use alluvium_failover::{Clients, HostError};
-use alluvium_session::{AutoAnalyzeSettings, Server};
+use alluvium_maintenance::AutoAnalyzeSettings;
+use alluvium_services::{ServiceOptions, with_services};
+use alluvium_session::Server;
 use alluvium_storage::BranchId;
 
 pub use self::environment::Environment;
@@ -78,11 +80,14 @@ impl Node {
         let server = blocking(|| Server::open(store, temporary, self.environment.clock()))
             .map_err(HostError::context("cannot open the catalog"))?
             .with_history(Arc::new(history::BranchHistory::new(self, branch)))
-            .with_slots(slots.map_err(HostError::context("cannot open the replication slots"))?)
             .with_stores(Arc::new(stores::ClusterStores::new(self)))
-            .with_export_directory(self.settings.export_directory.clone())
-            .with_auto_analyze(self.settings.auto_analyze)
-            .with_subscription_host(Arc::new(subscriptions::BranchSubscriptions::new(self, branch)));
+            .with_export_directory(self.settings.export_directory.clone());
+        let options = ServiceOptions {
+            slots: Some(slots.map_err(HostError::context("cannot open the replication slots"))?),
+            subscription_host: Some(Arc::new(subscriptions::BranchSubscriptions::new(self, branch))),
+            auto_analyze: self.settings.auto_analyze,
+        };
+        let server = with_services(server, options);
         let slow_ms = self.settings.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
         Ok(match slow_ms {
             Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),

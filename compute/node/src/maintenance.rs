@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_session::{AutoAnalyzer, Lane, Server, VectorStepper};
+use alluvium_maintenance::{AutoAnalyzer, Lane, VectorStepper};
+use alluvium_session::Server;
 use tokio::time::{sleep, timeout};
 
 use crate::environment;

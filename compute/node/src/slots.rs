@@ -163,7 +163,7 @@ async fn run(environment: Arc<dyn Environment>, server: Arc<Server>, interrupt: 
         // UNSUPERVISED: the round belongs to no statement, and has an interrupt for its waits.
         let round = environment::spawn_round(&*environment, move || {
             let _scope = alluvium_base::supervision::interruptible(&interrupt);
-            server.maintain_slots(&interrupt)
+            alluvium_replication::maintain_slots(&server, &interrupt)
         });
         let outcome = round.await.flatten();
         if let (Err(error), false) = (&outcome, was_failing) {

@@ -8,7 +8,7 @@ use alluvium_catalog::{Subscription, SubscriptionHome};
 use alluvium_compute::blocking::block_on;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_replication::client::ConnectionString;
-use alluvium_session::{Publisher, SubscriptionHost};
+use alluvium_replication::{Publisher, SubscriptionHost};
 use alluvium_storage::BranchId;
 use tokio::runtime::Handle;
 

@@ -437,7 +437,7 @@ impl Front {
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption };
         let session = tokio::task::block_in_place(|| target.connect(request))?;
         if is_replication {
-            tokio::task::block_in_place(|| session.begin_replication())?;
+            tokio::task::block_in_place(|| alluvium_replication::begin_replication(&session))?;
         }
         hosted.as_deref().map(Hosted::check_open).transpose()?;
         if target.audit_log().is_some() {
@@ -454,13 +454,13 @@ impl Front {
             ("superuser_reserved_connections", &self.config.reserved_connections.to_string()),
             ("ssl", if self.config.tls.is_some() { "on" } else { "off" }),
         ] {
-            session.context().settings.lock().overwrite(name, value);
+            session.context().settings().overwrite(name, value);
         }
 
         let mut out = Vec::with_capacity(1024);
         backend::authentication_ok(&mut out);
-        let encoding = session.context().settings.lock().typed().client_encoding;
-        for (name, value) in session.context().settings.lock().reports() {
+        let encoding = session.context().settings().typed().client_encoding;
+        for (name, value) in session.context().settings().reports() {
             backend::parameter_status(&mut out, name, value, encoding);
         }
         backend::backend_key_data(&mut out, session.context().activity.process, secret);

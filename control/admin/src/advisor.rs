@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_advisor::{Advisor, Workload};
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::scram::hmac;
 use alluvium_control::admin::ErrorBody;
@@ -16,7 +17,7 @@ use alluvium_control::console::advisor::{
 };
 use alluvium_control::console::time_text;
 use alluvium_process::shell;
-use alluvium_session::{Advisor, Server, Workload};
+use alluvium_session::Server;
 use alluvium_syntax::Disclosure;
 use alluvium_transport::secret::Secret;
 use axum::http::StatusCode;
@@ -179,7 +180,7 @@ fn export(keys: &Keys, servers: &[Arc<Server>], database: &str, max_bytes: usize
     }
     let mut workload = Workload::default();
     for server in servers {
-        workload.merge(server.workload(database)?);
+        workload.merge(alluvium_advisor::workload(server, database)?);
     }
     loop {
         let bytes = serde_json::to_vec(&workload).map_err(|error| SqlError::internal(error.to_string()))?;
@@ -195,7 +196,7 @@ fn export(keys: &Keys, servers: &[Arc<Server>], database: &str, max_bytes: usize
 fn advise(keys: &Keys, server: &Server, advisor: &Advisor, workloads: &[String]) -> Result<IndexAdvice, SqlError> {
     let (workload, unreadable_count) = keys.merge(workloads);
     let (advice, unneeded) = advisor.advise(&workload)?;
-    let helped = |helped: &alluvium_session::HelpedStatement| HelpedStatement {
+    let helped = |helped: &alluvium_advisor::HelpedStatement| HelpedStatement {
         query_id: helped.id.to_string(),
         statement: listed_text(&helped.text),
         calls: helped.calls.unsigned_abs(),
@@ -222,7 +223,8 @@ fn advise(keys: &Keys, server: &Server, advisor: &Advisor, workloads: &[String])
         scans: index.scans,
         bytes: index.bytes,
     });
-    let mut databases: Vec<String> = server.database_names()?.into_iter().map(|(_, name)| name).collect();
+    let mut databases: Vec<String> =
+        alluvium_inspection::database_names(server)?.into_iter().map(|(_, name)| name).collect();
     databases.sort();
     let since_us = if workloads.is_empty() { server.started_us } else { workload.counted_since_us };
     Ok(IndexAdvice {
@@ -241,7 +243,7 @@ fn verify(keys: &Keys, advisor: &Advisor, workloads: &[String], ids: &[String]) 
     let verified = advisor.verify(&keys.merge(workloads).0, ids, &|definition| keys.id_of(definition))?;
     let mut answer = IndexVerification { build_ms: verified.build_ms, ..IndexVerification::default() };
     for own in verified.statements {
-        let shown = |run: alluvium_session::Measurement| Measurement { ms: run.ms, pages: run.pages };
+        let shown = |run: alluvium_advisor::Measurement| Measurement { ms: run.ms, pages: run.pages };
         let (before, after) = own.measured.as_ref().ok().map(|(before, after)| (shown(*before), shown(*after))).unzip();
         answer.gain_ms += before.zip(after).map_or(0.0, |(before, after)| (before.ms - after.ms) * own.calls as f64);
         answer.statements.push(VerifiedStatement {

@@ -7,7 +7,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_control::console::{Flow, FlowKind};
 use alluvium_decoding::slots::{Loss, SlotStatus};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_session::{ImportStatus, JobStatus, Server};
+use alluvium_replication::ImportStatus;
+use alluvium_session::{JobStatus, Server};
 use alluvium_types::functions::system::subscription_status::{SubscriptionState, SubscriptionStatus, TableState};
 
 use crate::Observatory;
@@ -35,9 +36,9 @@ pub fn of_branch(observatory: &Observatory, branch: Option<&str>) -> Result<Vec<
 
 /// Detached flows have stopped only if `is_main`. Another branch is meant to have copies that do not run.
 fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
-    let names: HashMap<u32, String> = server.database_names()?.into_iter().collect();
+    let names: HashMap<u32, String> = alluvium_inspection::database_names(server)?.into_iter().collect();
     let database = |oid: u32| names.get(&oid).cloned().unwrap_or_else(|| oid.to_string());
-    let imports = server.import_statuses()?;
+    let imports = alluvium_replication::import_statuses(server)?;
     // An import detaches the jobs of its database until the cutover.
     let imported: HashSet<String> = imports.iter().map(|status| status.database.clone()).collect();
     let as_stopped = |flow: Flow, should_run: bool| {
@@ -53,9 +54,13 @@ fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
     };
     let kinds = [
         Flow::shown(imports.into_iter().map(import)),
-        Flow::shown(server.subscription_statuses()?.into_iter().map(of_subscription)),
-        Flow::shown(server.slot_statuses()?.into_iter().map(|status| slot(database(status.slot.database), status))),
-        Flow::shown(server.jobs().iter().map(of_job)),
+        Flow::shown(alluvium_replication::subscription_statuses(server)?.into_iter().map(of_subscription)),
+        Flow::shown(
+            alluvium_replication::slot_statuses(server)?
+                .into_iter()
+                .map(|status| slot(database(status.slot.database), status)),
+        ),
+        Flow::shown(alluvium_session::job_statuses(server).iter().map(of_job)),
     ];
     Ok(kinds.concat())
 }

@@ -14,8 +14,9 @@ use alluvium_control::console::{
     Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableColumn, TableFilter, TableIndex,
     Tables, statement_text, time_text,
 };
+use alluvium_inspection::IndexSize;
 use alluvium_process::shell;
-use alluvium_session::{ActivityState, IndexSize, Server, SessionActivity};
+use alluvium_session::{ActivityState, Server, SessionActivity};
 use alluvium_storage::{PageNo, TreeId};
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_transport::secret::Secret;
@@ -158,7 +159,7 @@ impl Observed {
     }
 
     fn add_sessions(&self, all: &mut Sessions) -> Result<(), SqlError> {
-        let mut locks = self.server.named_locks()?;
+        let mut locks = alluvium_inspection::named_locks(&self.server)?;
         locks.sort_by_key(|lock| (lock.granted, lock.process));
         let awaited = &locks[..locks.partition_point(|lock| !lock.granted)];
         for session in self.server.activity.sessions() {
@@ -209,7 +210,8 @@ impl Observed {
             (self.compute.catalog_tree(), "the catalog".to_owned()),
             (TreeId(alluvium_storage::page::meta::META_PAGE), "the list of free pages".to_owned()),
         ];
-        let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
+        let is_complete =
+            alluvium_inspection::relation_trees(&self.server).map(|relations| trees.extend(relations)).is_ok();
         let mut affected = Affected { is_complete, ..Affected::default() };
         for (tree, name) in trees {
             match self.compute.ownership(tree, &pages, &interrupted) {
@@ -232,9 +234,11 @@ impl Observed {
     }
 
     fn tables(&self, database: &str, filter: &TableFilter) -> Result<Tables, SqlError> {
-        let mut sizes = self.server.table_sizes(database, |schema, name| filter.admits(schema, name))?;
+        let mut sizes =
+            alluvium_inspection::table_sizes(&self.server, database, |schema, name| filter.admits(schema, name))?;
         sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
-        let mut databases: Vec<String> = self.server.database_names()?.into_iter().map(|(_, name)| name).collect();
+        let mut databases: Vec<String> =
+            alluvium_inspection::database_names(&self.server)?.into_iter().map(|(_, name)| name).collect();
         databases.sort();
         let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
         let table_count = sizes.len() as u64;
@@ -258,7 +262,7 @@ impl Observed {
         });
         let mut tables: Vec<Table> = tables.collect();
         if let (TableFilter::One { .. }, [table]) = (filter, tables.as_mut_slice())
-            && let Some(structure) = self.server.table_structure(database, table.oid)?
+            && let Some(structure) = alluvium_inspection::table_structure(&self.server, database, table.oid)?
         {
             let column = |(name, data_type, not_null)| TableColumn { name, data_type, not_null };
             table.columns = structure.columns.into_iter().map(column).collect();

@@ -91,7 +91,7 @@ fn run(observatory: &Weak<Observatory>) {
         }
         publish_sessions(&all);
         publish_oids(&all);
-        let sample_bytes: usize = all.iter().map(|observed| observed.server.sample_bytes()).sum();
+        let sample_bytes: usize = all.iter().map(|observed| alluvium_advisor::sample_bytes(&observed.server)).sum();
         metrics::gauge!("alluvium_statement_sample_bytes").set(sample_bytes as f64);
     }
 }
@@ -136,7 +136,7 @@ impl Sampled {
 
     /// Returns the number of running statements.
     fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
-        let statements = observed.server.running_statements();
+        let statements = alluvium_inspection::running_statements(&observed.server);
         let count = statements.len() as u32;
         // Thousands of sessions may wait in the same statement.
         let mut listed = HashMap::new();
@@ -257,7 +257,8 @@ impl Sampled {
         changed.truncate(MAX_ENTRIES);
         // The catalog may have to be read from page servers, so it is asked only for a database that is new here.
         if changed.iter().any(|totals| !self.database_names.contains_key(&totals.database)) {
-            self.database_names = observed.server.database_names().unwrap_or_default().into_iter().collect();
+            self.database_names =
+                alluvium_inspection::database_names(&observed.server).unwrap_or_default().into_iter().collect();
         }
         let costs = changed.iter().map(|totals| StatementCost {
             database: self.database_names.get(&totals.database).map_or("", String::as_str).into(),

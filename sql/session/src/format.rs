@@ -1,5 +1,7 @@
 //! Types shared with the wire protocol: value formats, severities, transaction status.
 
+use alluvium_base::store::IsolationLevel;
+
 /// Format of a parameter or result column on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(i16)]
@@ -62,4 +64,14 @@ pub enum TransactionStatus {
     InTransaction = b'T',
     /// In a failed one: only its end is accepted.
     Failed = b'E',
+}
+
+/// The name that `transaction_isolation` shows.
+pub(crate) fn isolation_name(isolation: IsolationLevel) -> &'static str {
+    match isolation {
+        IsolationLevel::ReadCommitted => "read committed",
+        IsolationLevel::ReadUncommitted => "read uncommitted",
+        IsolationLevel::RepeatableRead => "repeatable read",
+        IsolationLevel::Serializable => "serializable",
+    }
 }

@@ -12,6 +12,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
+use alluvium_services::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::{PageNo, TreeId};
@@ -69,7 +70,7 @@ fn script() -> Vec<String> {
 
 fn open(store: &MemoryStore) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
-    Arc::new(Server::open(Arc::new(store.clone()), directory, Arc::new(|| 0)).expect("the catalog opens"))
+    Arc::new(open_server(Arc::new(store.clone()), directory, Arc::new(|| 0)).expect("the catalog opens"))
 }
 
 fn query(session: &mut Session, text: &str) -> Vec<String> {
@@ -224,7 +225,7 @@ fn an_older_catalog_is_refused_untouched() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(directory.path().join("foreign"), "").expect("a file");
     let error =
-        Server::open(Arc::new(store.clone()), directory.path().to_owned(), Arc::new(|| 0)).err().expect("refused");
+        open_server(Arc::new(store.clone()), directory.path().to_owned(), Arc::new(|| 0)).err().expect("refused");
     assert!(error.to_string().contains("dump it"), "{error}");
     assert!(before == dump(&store), "the store has changed");
     assert!(directory.path().join("foreign").exists(), "the spill directory was emptied");

@@ -5,7 +5,8 @@ mod generator;
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::testing::{connect, server};
+use alluvium_services::testing::server;
+use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};

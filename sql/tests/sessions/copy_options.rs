@@ -1,8 +1,9 @@
 //! COPY FROM with ON_ERROR and DEFAULT. The answers are those of PostgreSQL 18.
 
 use alluvium_base::error::Result;
+use alluvium_services::testing::server;
 use alluvium_session::Session;
-use alluvium_session::testing::{connect, server};
+use alluvium_session::testing::connect;
 
 use super::{Lines, answer};
 

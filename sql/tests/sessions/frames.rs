@@ -9,7 +9,8 @@ use std::sync::{Arc, Weak};
 
 use alluvium_base::store::InterruptReason;
 use alluvium_base::testing::MemoryStore;
-use alluvium_session::{Server, Session, SessionContext};
+use alluvium_services::testing::open_server;
+use alluvium_session::{Session, SessionContext};
 use parking_lot::Mutex;
 
 use super::{answer, connect};
@@ -81,7 +82,7 @@ fn read_clock(injection: &Mutex<(Injection, Weak<SessionContext>)>) -> i64 {
     let (injection, context) = &mut *injection.lock();
     let Some(context) = context.upgrade() else { return 0 };
     let is_in_fault =
-        || context.settings.try_lock().is_some_and(|all| all.show("app.fault").is_ok_and(|on| on == "on"));
+        || context.connection.settings.try_lock().is_some_and(|all| all.show("app.fault").is_ok_and(|on| on == "on"));
     match injection {
         Injection::Never => {}
         Injection::PanicInFault if !is_in_fault() => {}
@@ -104,7 +105,7 @@ impl Bed {
         let injection = Arc::new(Mutex::new((Injection::Never, Weak::new())));
         let shared = Arc::clone(&injection);
         let clock = Arc::new(move || read_clock(&shared));
-        let server = Server::open(Arc::new(MemoryStore::default()), temporary.path().to_owned(), clock);
+        let server = open_server(Arc::new(MemoryStore::default()), temporary.path().to_owned(), clock);
         let server = Arc::new(server.expect("an empty store opens"));
         let mut session = connect(&server);
         assert_eq!(answer(&mut session, SCHEMA), "SET");
@@ -123,7 +124,7 @@ impl Bed {
     /// Runs the chain below `outer`, and checks the session. Returns the answer, and whether the injection has happened.
     fn run(&mut self, outer: &str, injection: Injection) -> (String, bool) {
         let context = Arc::clone(self.session.context());
-        let identity = || (context.role(), context.search_path(), context.settings.lock().typed().work_mem_bytes);
+        let identity = || (context.role(), context.search_path(), context.settings().typed().work_mem_bytes);
         let state = "select state(), set_config('role', 'none', true), setval('depth', 1, false)";
         let before = (identity(), answer(&mut self.session, state));
         self.injection.lock().0 = injection;

@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{ErrorFields, Result};
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::testing::{connect, server};
+use alluvium_services::testing::server;
+use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};

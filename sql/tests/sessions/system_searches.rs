@@ -1,6 +1,7 @@
 //! Searches of system views find the same rows as scans.
 
-use alluvium_session::testing::{connect, server};
+use alluvium_services::testing::server;
+use alluvium_session::testing::connect;
 
 use super::answer;
 

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::testing::{connect, server};
+use alluvium_services::testing::server;
+use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session, Severity, TransactionStatus};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::framework::registry;

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use alluvium_base::error::Result;
 use alluvium_base::testing::MemoryStore;
+use alluvium_services::testing::open_server;
 use alluvium_session::testing::Lines;
 use alluvium_session::{ConnectionRequest, Fetched, Server, Session};
 
@@ -58,7 +59,7 @@ pub(crate) fn server_with(
     peers: Option<Arc<dyn Peers>>,
 ) -> Arc<Server> {
     let directory = tempfile::tempdir_in(directory).expect("a directory").keep();
-    let server = Server::open(store.clone(), directory.clone(), Arc::new(|| 0))
+    let server = open_server(store.clone(), directory.clone(), Arc::new(|| 0))
         .expect("it opens")
         .with_operator_memory(hash_bytes);
     let limits = Limits { memory_bytes, disk_bytes: MUCH, directory, operator_memory: server.operator_memory.clone() };

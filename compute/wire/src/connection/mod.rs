@@ -95,7 +95,7 @@ pub struct Connection<S> {
     encoding: Encoding,
     is_replication: bool,
     /// The stream that START_REPLICATION has opened, until it runs.
-    sender: Option<Box<alluvium_session::Sender>>,
+    sender: Option<Box<alluvium_replication::Sender>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -108,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let stream = BufferedResponses::new(stream, session.context().clone());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
         let hooks = Hooks::new(interrupt, watched, stream.releaser());
-        let encoding = session.context().settings.lock().typed().client_encoding;
+        let encoding = session.context().settings().typed().client_encoding;
         Self {
             stream,
             input,
@@ -116,7 +116,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             has_answer: false,
             waiting_answers: 0,
             is_sync_next: false,
-            is_replication: session.is_replication(),
+            is_replication: alluvium_replication::is_replication(&session),
             sender: None,
             session,
             mode,
@@ -133,8 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub async fn run(mut self) -> End {
         let placement = self.hooks.placement.clone();
         let end = placement.drive(self.serve()).await;
-        if self.session.has_temporary_objects() || self.session.has_temporary_slots() || !self.session.commit_is_quick()
-        {
+        if self.session.close_may_wait() {
             tokio::task::block_in_place(|| self.session.close());
         }
         end
@@ -305,7 +304,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Milliseconds that the client may stay silent now (0 is for ever), and what it is told then.
     fn idle_limit(&self) -> (u64, fn() -> SqlError) {
         let context = self.session.context();
-        let settings = context.settings.lock();
+        let settings = context.settings();
         let typed = settings.typed();
         if self.session.transaction_status() == TransactionStatus::Idle {
             return (typed.idle_session_timeout_ms, || {
@@ -562,7 +561,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         backend::command_complete(&mut self.output, tag);
         self.note_end_of_answer();
         if matches!(tag, "SET" | "RESET") {
-            self.encoding = self.session.context().settings.lock().typed().client_encoding;
+            self.encoding = self.session.context().settings().typed().client_encoding;
         }
     }
 
@@ -587,7 +586,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.tell_notices();
         let context = self.session.context();
         let changed = {
-            let mut settings = context.settings.lock();
+            let mut settings = context.settings();
             if let Some(watched) = &self.hooks.watched
                 && let Err(error) = self.keepalive.apply(&*watched.socket, settings.typed().tcp)
             {
@@ -630,7 +629,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     fn statement_timer(&self) -> Option<StatementTimer> {
         let context = self.session.context();
         let (transaction_ms, statement_ms) = {
-            let settings = context.settings.lock();
+            let settings = context.settings();
             (settings.typed().transaction_timeout_ms, settings.typed().statement_timeout_ms)
         };
         (transaction_ms > 0 || statement_ms > 0).then(|| {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::{ReceiverFrame, SenderFrame};
-use alluvium_session::{ReplicationReply, RowSink, SchedulingClass, Sender};
+use alluvium_replication::{ReplicationReply, Sender};
+use alluvium_session::{RowSink, SchedulingClass};
 use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
@@ -41,7 +42,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Answers a Query message of a replication connection. False: it is SQL.
     pub(super) async fn replication_command(&mut self, text: &str) -> Result<bool, End> {
         let session = &mut self.session;
-        let done = match self.hooks.run(SchedulingClass::Normal, || session.run_replication_command(text)).await {
+        let done = match self
+            .hooks
+            .run(SchedulingClass::Normal, || alluvium_replication::run_replication_command(session, text))
+            .await
+        {
             Ok(None) => return Ok(false),
             Ok(Some(reply)) => self.tell_reply(reply),
             Err(error) => Err(error),

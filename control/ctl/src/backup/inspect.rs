@@ -19,6 +19,7 @@ use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, local_pages, shell};
+use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::{ConnectionRequest, Format, RowSink, Server};
 use alluvium_storage::encryption::local;
 use alluvium_storage::object::ObjectStore;
@@ -153,7 +154,8 @@ impl RowSink for Problems {
 
 /// The rows of `alluvium_check()`.
 fn check_tables(compute: Arc<Compute>, temporary: PathBuf) -> Result<Vec<String>, SqlError> {
-    let server = Arc::new(Server::open(compute, temporary, Arc::new(shell::clock))?);
+    let server = Server::open(compute, temporary, Arc::new(shell::clock))?;
+    let server = Arc::new(with_services(server, ServiceOptions::default()));
     let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
     let mut session = server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
     let mut problems = Problems(Vec::new());

@@ -1,5 +1,5 @@
 //! Deferrable UNIQUE and PRIMARY KEY constraints, and EXCLUDE constraints. Their indexes accept any keys, which are checked when
-//! the statement or the transaction ends (`sql/session/src/transactions/unique_checks.rs`).
+//! the statement or the transaction ends (`sql/session/src/runner/constraints/unique_checks.rs`).
 
 use alluvium_base::error::Result;
 use alluvium_base::store::WaitPolicy;

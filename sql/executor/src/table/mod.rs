@@ -68,6 +68,6 @@ pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLin
 pub use row_id::RowIds;
 pub use tid::key_of_tid;
 pub(crate) use tid::number_bytes;
-pub use vector::VectorBuilder;
 pub(crate) use vector::elements_of;
+pub use vector::{OweVectorStep, VectorBuilder};
 pub use write_context::WriteContext;

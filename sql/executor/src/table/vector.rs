@@ -11,6 +11,7 @@ use alluvium_catalog::{Index, Table};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::vector::{self, Metric};
+use alluvium_types::functions::system::service::ServiceRequest;
 use alluvium_types::{Datum, Row};
 use alluvium_vector::{Builder, Rows, STEP_ROWS, Step, Value, VectorIndex};
 
@@ -100,7 +101,7 @@ impl IndexAccess {
         let number = context.row_ids.allocate(context.store, self.tree())?;
         // All writers share the numbers, so on average each owes a step for as many entries as a step takes.
         if number.is_multiple_of(STEP_ROWS as u64) {
-            context.eval.session.owe_vector_step(self.index().table, self.index().oid);
+            context.eval.ask_service(OweVectorStep { table: self.index().table, index: self.index().oid }, &[])?;
         }
         self.require_cells()?.put(context.statement, number, key, value)
     }
@@ -212,5 +213,22 @@ impl VectorBuilder {
             true => Ok(()),
             false => Err(SqlError::internal("the build of a vector index has made an entry twice")),
         })
+    }
+}
+
+/// The report that the running transaction has added as many pending entries to a vector index as one step places.
+pub struct OweVectorStep {
+    /// The OID of the table.
+    pub table: u32,
+    /// The OID of the index.
+    pub index: u32,
+}
+
+impl ServiceRequest for OweVectorStep {
+    type Answer = ();
+
+    fn without_service() -> Result<Self::Answer> {
+        // Searches read pending entries too, and VACUUM places them.
+        Ok(())
     }
 }

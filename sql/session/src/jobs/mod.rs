@@ -10,9 +10,10 @@
 //! A run that has started and not finished is due. Its receipt tells the next primary what has become of it: without one, nothing has
 //! committed and the command runs again. The log refuses a former primary, so no part of a run commits twice.
 
-pub(crate) mod receipt;
-mod run;
-mod status;
+mod receipt;
+pub(crate) mod run;
+pub(crate) mod service;
+pub(crate) mod status;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -21,18 +22,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
 use alluvium_types::datetime::SECOND_US;
 use parking_lot::Mutex;
 
-pub use self::run::JobRun;
-use self::run::RunControl;
-pub use self::status::JobStatus;
-use self::status::Survey;
-use crate::{Server, SessionContext};
+use self::run::{JobRun, RunControl};
+use self::status::{JobStatus, Survey, job_statuses};
+use crate::Server;
 
 /// Runs at the same time. Further ones wait, and the longest overdue goes first.
 const MAX_RUNS: usize = 16;
@@ -73,7 +71,7 @@ impl Scheduler {
         self.runs.lock().retain(|_, run| !run.is_over(now_us));
         let _waits = supervision::interruptible(&self.interrupt);
         self.knows_jobs.store(self.survey.lock().refresh(&self.server, &self.interrupt), Ordering::Release);
-        let (jobs, mut runs) = (self.server.jobs(), self.runs.lock());
+        let (jobs, mut runs) = (job_statuses(&self.server), self.runs.lock());
         if self.interrupt.ends_session() {
             return Vec::new();
         }
@@ -97,20 +95,12 @@ impl Scheduler {
 
     /// Whether a job is running or may run. The compute must not be suspended then, because only a client would wake it.
     pub fn has_work(&self) -> bool {
-        !self.knows_jobs.load(Ordering::Acquire) || self.server.jobs().iter().any(|job| job.due_us().is_some())
+        !self.knows_jobs.load(Ordering::Acquire) || job_statuses(&self.server).iter().any(|job| job.due_us().is_some())
     }
 
     /// Interrupts the runs, which the next primary completes. Later ticks begin none.
     pub fn stop(&self) {
         self.interrupt.raise(InterruptReason::Shutdown);
         self.runs.lock().values().for_each(|run| run.stop());
-    }
-}
-
-impl SessionContext {
-    /// `alluvium_home`: a text that differs in every copy of this database, and is the same on all computes of its branch.
-    pub(crate) fn home(&self) -> Result<String> {
-        let branch = self.server.subscription_home()?.map(|home| format!("{}/{}/", home.store, home.branch));
-        Ok(format!("{}{}", branch.unwrap_or_default(), self.database))
     }
 }

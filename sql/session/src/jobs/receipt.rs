@@ -9,6 +9,9 @@ use alluvium_base::store::{Store, Transaction};
 use alluvium_catalog::Catalog;
 use alluvium_storage::TreeId;
 use alluvium_types::functions::extensions::cron::PG_CRON;
+use parking_lot::Mutex;
+
+use crate::{SessionContext, SessionExtension};
 
 /// The part of a command that has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,5 +74,16 @@ impl Receipt {
         statement.delete(self.tree, &self.key)?;
         statement.finish();
         Ok(())
+    }
+}
+
+/// The receipt that each commit of a job's session writes.
+#[derive(Default)]
+pub(super) struct PendingReceipt(pub Mutex<Option<Receipt>>);
+
+impl SessionExtension for PendingReceipt {
+    fn before_commit(&self, context: &SessionContext) -> Result<()> {
+        let transaction = context.transaction().expect("a transaction is about to commit");
+        self.0.lock().as_ref().map_or(Ok(()), |receipt| receipt.write(&transaction))
     }
 }

@@ -11,9 +11,10 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
-use super::receipt::{Progress, Receipt};
+use super::RETRY_US;
+use super::receipt::{PendingReceipt, Progress, Receipt};
+use super::status::JobStatus;
 use super::tables::{CronTables, literal};
-use super::{JobStatus, RETRY_US};
 use crate::{
     ActivityState, ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
 };
@@ -50,7 +51,7 @@ impl RunControl {
     pub fn supervise(&self, now_us: i64, is_scheduled: bool) {
         let Some(context) = self.session.lock().upgrade() else { return };
         let (transaction_ms, statement_ms) = {
-            let settings = context.settings.lock();
+            let settings = context.settings();
             (settings.typed().transaction_timeout_ms, settings.typed().statement_timeout_ms)
         };
         let now = context.activity.now.lock().clone();
@@ -120,13 +121,13 @@ impl JobRun {
     pub(super) fn attempt(&self) -> Result<Option<Ended>> {
         let session = self.connect();
         let process =
-            session.as_ref().map_or("NULL".to_owned(), |session| session.context.activity.process.to_string());
+            session.as_ref().map_or("NULL".to_owned(), |session| session.context().activity.process.to_string());
         let (id, role, database) = (self.job.id, literal(&self.job.role), literal(&self.job.database));
         let start = format!("SELECT * FROM cron._start_run('{id}'::bigint, {role}, {database}, {process}::integer)");
         let started = self.transact(|tables| {
             let row = tables.query(&start)?.pop();
             let Some([Datum::Int8(number), command]) = row.as_deref() else { return Ok(None) };
-            let receipt = Receipt::new(&*tables.session.context.catalog()?, *number);
+            let receipt = Receipt::new(&*tables.session.context().catalog()?, *number);
             Ok(Some((*number, command.clone(), receipt.read(&*self.server.store)?, receipt)))
         })?;
         let Some((number, command, committed, receipt)) = started.flatten() else { return Ok(None) };
@@ -156,7 +157,7 @@ impl JobRun {
             secret: rand::random(),
             ..ConnectionRequest::default()
         })?;
-        *self.control.session.lock() = Arc::downgrade(&session.context);
+        *self.control.session.lock() = Arc::downgrade(session.context());
         Ok(session)
     }
 
@@ -180,17 +181,17 @@ impl JobRun {
 
 /// Runs a command as a Query message would. Returns the message for its record.
 fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result<String> {
-    let context = session.context.clone();
-    let expect = |session: &mut Session, progress: Progress| {
-        let mut receipt = Box::new(receipt.clone());
+    let context = session.context().clone();
+    let expect = |progress: Progress| {
+        let mut receipt = receipt.clone();
         receipt.progress = progress;
-        session.receipt = Some(receipt);
+        *context.extension::<PendingReceipt>().0.lock() = Some(receipt);
     };
     let _waits = supervision::interruptible(&context.interrupt);
     supervision::supervise(&context.interrupt, || {
         let (mut statements, mut message) =
             (session.parse_script(&session.conforming(command))?.into_iter(), String::new());
-        expect(&mut session, Progress::Partial);
+        expect(Progress::Partial);
         while let Some(parsed) = statements.next() {
             context.interrupt.check()?;
             if let Some(lsn) = session.take_commit_lsn() {
@@ -198,7 +199,7 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
             }
             let is_commit = matches!(parsed.ast, Statement::Transaction(TransactionControl::Commit { chain: false }));
             if is_commit && statements.as_slice().is_empty() {
-                expect(&mut session, Progress::Complete("COMMIT".to_owned()));
+                expect(Progress::Complete("COMMIT".to_owned()));
             }
             context.begin_activity(command);
             let (has_rows, mut rows) = (session.run_statement(parsed)?.is_some(), RowCount(0));
@@ -214,9 +215,9 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
                 "the command has left a transaction block open",
             ));
         }
-        expect(&mut session, Progress::Complete(message.clone()));
+        expect(Progress::Complete(message.clone()));
         session.end_statement_group()?;
-        session.failed_files.error(&message).map_or(Ok(message), Err)
+        session.failed_files_error(&message).map_or(Ok(message), Err)
     })
 }
 

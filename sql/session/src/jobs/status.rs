@@ -12,6 +12,7 @@ use alluvium_types::Datum;
 use alluvium_types::functions::extensions::cron::PG_CRON;
 
 use super::RETRY_US;
+use super::service::JobService;
 use super::tables::CronTables;
 use crate::Server;
 
@@ -84,14 +85,12 @@ impl JobStatus {
     }
 }
 
-impl Server {
-    /// The jobs of all databases, as the scheduler has last read them. Empty on a replica. It never waits.
-    pub fn jobs(&self) -> Arc<Vec<JobStatus>> {
-        self.jobs.lock().clone()
-    }
+/// The jobs of all databases, as the scheduler has last read them. Empty on a replica. It never waits.
+pub fn job_statuses(server: &Server) -> Arc<Vec<JobStatus>> {
+    JobService::of(server).jobs.lock().clone()
 }
 
-/// The source of [`Server::jobs`].
+/// The source of [`job_statuses`].
 #[derive(Default)]
 pub(super) struct Survey {
     /// The version of the schema at which the databases were listed.
@@ -153,7 +152,8 @@ impl Survey {
             });
         }
         if has_changed {
-            *server.jobs.lock() = Arc::new(self.databases.values().flat_map(|known| &known.jobs).cloned().collect());
+            *JobService::of(server).jobs.lock() =
+                Arc::new(self.databases.values().flat_map(|known| &known.jobs).cloned().collect());
         }
         self.version == Some(version) && self.databases.values().all(|known| known.pause.0.is_none())
     }

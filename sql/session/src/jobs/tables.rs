@@ -46,7 +46,7 @@ impl CronTables {
 
     /// The rows of some statements; none if the extension has been dropped.
     pub fn query(&mut self, statements: &str) -> Result<Vec<Row>> {
-        let (catalog, mut rows) = (self.session.context.catalog()?, Collected(Vec::new()));
+        let (catalog, mut rows) = (self.session.context().catalog()?, Collected(Vec::new()));
         let Some(extension) = catalog.extension_named(PG_CRON) else { return Ok(rows.0) };
         // Another role may have created a schema under the former name.
         if !catalog.schema_oid("cron").is_some_and(|schema| extension.has_member(schema)) {

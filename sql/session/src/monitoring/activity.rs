@@ -12,8 +12,8 @@ use alluvium_types::functions::system::replication::{SenderProgress, SenderState
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-/// The greatest process number of a client. Drivers read the numbers as signed, and the steps of vector indexes have the next ones.
-pub(crate) const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
+/// The greatest process number of a client. Drivers read the numbers as signed, and the workers of services have the next ones.
+pub const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
 
 /// A session's `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use hashbrown::HashMap;
 
 /// Reorders records that are sorted by descending worth. Each is ranked by the size of the worthier ones of its own role, so the last
 /// ones are the least worthy of the roles that have the most. `owner_and_size` gives a record's role, and its size in any unit.
-pub(super) fn by_turns<T>(records: Vec<T>, owner_and_size: impl Fn(&T) -> (Oid, usize)) -> Vec<T> {
+pub fn by_turns<T>(records: Vec<T>, owner_and_size: impl Fn(&T) -> (Oid, usize)) -> Vec<T> {
     let mut sizes_of_roles = HashMap::<Oid, usize>::new();
     let mut ranked = Vec::with_capacity(records.len());
     for record in records {

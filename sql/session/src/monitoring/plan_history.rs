@@ -10,14 +10,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use alluvium_catalog::PlanPeriod;
-use alluvium_settings::TrackedStatements;
 use alluvium_syntax::StatementText;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::fair_share::by_turns;
-use crate::statements::prepared::CachedPlan;
-use crate::{Prepared, Server, SessionContext};
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
@@ -30,24 +27,24 @@ const CHANGE_BONUS_US: i64 = 3_600_000_000;
 const MAX_PERIODS: usize = 8;
 /// The length at which the text of a plan is cut.
 const MAX_TEXT_BYTES: usize = 8 << 10;
-const TOO_LARGE: &str = "<plan too large>";
+pub(crate) const TOO_LARGE: &str = "<plan too large>";
 
 /// Role and database by OID, and the statement.
-pub(super) type Key = (u32, u32, i64);
+pub(crate) type Key = (u32, u32, i64);
 
 /// A plan as the history knows it.
 #[derive(Clone)]
 pub(crate) struct RecordedPlan {
-    pub(super) id: i64,
+    pub(crate) id: i64,
     /// The version of the catalog at its first execution.
-    pub(super) catalog_version: u64,
+    pub(crate) catalog_version: u64,
     /// A `String`, so that a weak reference does not keep the bytes.
-    pub(super) text: Arc<String>,
+    pub(crate) text: Arc<String>,
 }
 
 /// Executions of one plan. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Uses {
+pub(crate) struct Uses {
     pub first_us: i64,
     pub last_us: i64,
     pub calls: i64,
@@ -147,14 +144,14 @@ impl PlanHistory {
         &self.shards[key.2 as usize % SHARDS]
     }
 
-    fn text_of(&self, key: Key, id: i64) -> Option<Arc<String>> {
+    pub(crate) fn text_of(&self, key: Key, id: i64) -> Option<Arc<String>> {
         let shard = self.shard(key).lock();
         let period = shard.statements.get(&key)?.periods.iter().find(|period| period.plan.id == id)?;
         Some(period.plan.text.clone())
     }
 
     /// Adds executions of a plan, which is given by the fields of its [`RecordedPlan`].
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         key: Key,
         statement: &Arc<str>,
@@ -180,7 +177,7 @@ impl PlanHistory {
     }
 
     /// Forgets the statements for which `is_meant` holds.
-    pub(super) fn reset(&self, is_meant: impl Fn(Key) -> bool) {
+    pub(crate) fn reset(&self, is_meant: impl Fn(Key) -> bool) {
         for shard in &self.shards {
             let mut shard = shard.lock();
             shard.statements.retain(|key, _| !is_meant(*key));
@@ -189,7 +186,7 @@ impl PlanHistory {
     }
 
     /// All periods. Those of a statement are adjacent, the oldest first.
-    pub(super) fn all(&self) -> Vec<PlanPeriod> {
+    pub(crate) fn all(&self) -> Vec<PlanPeriod> {
         let mut all = Vec::new();
         for shard in &self.shards {
             for (&(role, database, statement_id), plans) in &shard.lock().statements {
@@ -213,42 +210,13 @@ impl PlanHistory {
     }
 }
 
-impl SessionContext {
-    /// Enters a plan of `planned` before its first execution. `sent` is the client's statement: the same, or an EXECUTE of it.
-    #[cold]
-    pub(crate) fn record_plan(self: &Arc<Self>, sent: &Prepared, planned: &Prepared, plan: &CachedPlan) {
-        if planned.unchecked || self.settings.lock().typed().tracked_statements == TrackedStatements::None {
-            return;
-        }
-        let (history, tree, sent) = (&self.server.statements.plans, &*plan.planned.plan, sent.shaped());
-        let key = (self.role(), self.database, sent.id);
-        let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
-        let text = history.text_of(key, id).unwrap_or_else(|| {
-            let text = alluvium_planner::outline(tree, &self.eval_context());
-            Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))
-        });
-        let (catalog_version, now_us) = (self.server.store.catalog_version(), (self.server.clock)());
-        let uses = Uses { first_us: now_us, last_us: now_us, ..Uses::default() };
-        history.add(key, &sent.text, (id, catalog_version, Some(text.clone())), uses);
-        plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });
-    }
-}
-
-fn clipped(mut text: String) -> String {
+pub(crate) fn clipped(mut text: String) -> String {
     if text.len() > MAX_TEXT_BYTES {
         text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES - "…".len()));
         text.push('…');
     }
     text.shrink_to_fit();
     text
-}
-
-impl Server {
-    /// The plans of clients' statements, without constants. Those of a statement are adjacent, the oldest first.
-    pub fn statement_plans(&self) -> Vec<PlanPeriod> {
-        self.statements.flush_all();
-        self.statements.plans.all()
-    }
 }
 
 #[cfg(test)]

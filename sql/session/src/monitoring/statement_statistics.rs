@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::striped::Striped;
 use alluvium_base::supervision::unsupervised;
+use alluvium_syntax::StatementText;
 use alluvium_types::functions::system::information::StatementTotals;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -16,6 +17,8 @@ use parking_lot::Mutex;
 use super::fair_share::by_turns;
 use super::plan_history::{PlanHistory, RecordedPlan, Uses};
 
+/// The number of executions of a statement that services are shown after each merge of the pending totals.
+pub const EARLY_EXECUTIONS: usize = 3;
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
 /// Statements in each. Beyond it, half is forgotten: the statements that have run least, of the roles that have the most.
@@ -26,8 +29,8 @@ const MAX_PENDING_BYTES: usize = 80 << 10;
 /// A statement's text with `$1` … in place of its literals, and a number for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shaped {
-    pub(super) text: Arc<str>,
-    pub(super) id: i64,
+    pub(crate) text: Arc<str>,
+    pub(crate) id: i64,
 }
 
 impl Shaped {
@@ -62,7 +65,7 @@ pub(crate) struct StatementStatistics {
     shards: [Mutex<HashMap<Key, StatementTotals>>; SHARDS],
     /// Locked before a shard.
     pending: Striped<Pending>,
-    pub(super) plans: PlanHistory,
+    pub(crate) plans: PlanHistory,
 }
 
 #[derive(Default)]
@@ -114,7 +117,7 @@ impl StatementStatistics {
         totals.least_ms = totals.least_ms.min(ms);
         totals.most_ms = totals.most_ms.max(ms);
         totals.rows = totals.rows.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
-        let is_early = totals.calls <= super::advisor::samples::MAX_SAMPLES as i64;
+        let is_early = totals.calls <= EARLY_EXECUTIONS as i64;
         if pending.bytes > MAX_PENDING_BYTES {
             self.flush(pending);
         }
@@ -133,7 +136,7 @@ impl StatementStatistics {
         pending.bytes = 0;
     }
 
-    pub(super) fn flush_all(&self) {
+    pub(crate) fn flush_all(&self) {
         self.pending.lock_each().for_each(|mut pending| self.flush(&mut pending));
     }
 
@@ -177,6 +180,26 @@ impl StatementStatistics {
         }
         self.plans.reset(is_meant);
     }
+}
+
+/// The executions of a statement that clients have sent, with the work of nested statements.
+pub struct CountedStatement {
+    /// The OID of the role that has run it.
+    pub role: u32,
+    /// The OID of the database.
+    pub database: u32,
+    /// `pg_stat_statements.queryid`
+    pub id: i64,
+    /// The statement as `pg_stat_statements` has it.
+    pub text: StatementText,
+    /// The executions that have completed.
+    pub calls: i64,
+    /// The rows that they have returned or changed.
+    pub rows: i64,
+    /// Their time.
+    pub total_ms: f64,
+    /// The mean time of one.
+    pub mean_ms: f64,
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use alluvium_settings::{CHECK_CONSTRAINTS, Scope};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, Datum, Row};
 
+use super::frame::enter_routine;
+use super::nested::Nested;
 use super::sql_body;
-use crate::nested::Nested;
+use crate::context::frames::{FrameKind, RunningTrigger};
 use crate::runner::Runner;
-use crate::security::frames::FrameKind;
-use crate::triggers::RunningTrigger;
 
 /// The SET clauses that decide what a body means. Others may need rights that only the routine's creator had.
 const BINDING_SETTINGS: [&str; 3] = ["search_path", "datestyle", "plpgsql.variable_conflict"];
@@ -75,14 +75,14 @@ impl Runner {
         // The end of the restricted operation restores these settings.
         context.before_changing_settings();
         for name in [CHECK_CONSTRAINTS, "event_triggers"] {
-            context.settings.lock().set(name, "off", Scope::Local)?;
+            context.settings().set(name, "off", Scope::Local)?;
         }
         context.settings_changed();
         let _trigger = trigger
             .map(|(table, trigger)| context.enter(FrameKind::Trigger(RunningTrigger::new(trigger, table, None))));
         let mut settings = function.settings.clone();
         settings.retain(|(name, _)| BINDING_SETTINGS.iter().any(|known| name.eq_ignore_ascii_case(known)));
-        let _routine = context.enter_routine(None, &settings)?;
+        let _routine = enter_routine(context, None, &settings)?;
         let mut nested = Nested::for_check(self.clone(), eval, function.kind == RoutineKind::Procedure);
         nested.begin_subtransaction();
         let problems = match function.language {

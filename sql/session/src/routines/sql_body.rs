@@ -12,9 +12,10 @@ use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
 use parking_lot::Mutex;
 
+use super::nested::{Nested, NestedRows};
 use super::sql_result::ResultForm;
 use super::{Emit, Invocation};
-use crate::nested::{Nested, NestedRows, NestedStatement};
+use crate::plans::nested_statement::NestedStatement;
 
 /// The most combinations of argument types whose plans a polymorphic function keeps.
 const MAX_VARIANTS: usize = 16;

@@ -7,10 +7,12 @@ use alluvium_catalog::Function;
 use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{Datum, Row};
 
+use super::frame::in_routine;
+use super::nested::Nested;
 use super::sql_body::{self, LastStatement};
 use super::{Invocation, row_of};
-use crate::SessionContext;
-use crate::nested::Nested;
+use crate::context::SessionContext;
+use crate::runner::Runner;
 
 /// See the module's header.
 pub(super) struct SqlSet {
@@ -31,8 +33,8 @@ impl SqlSet {
         eval: &EvalContext,
     ) -> Result<Self> {
         let invocation = Invocation { function: &function, call, args, eval };
-        let runner = Arc::clone(&context).routine_runner()?;
-        let last = context.in_routine(&function, || {
+        let runner = Runner::for_routine(Arc::clone(&context))?;
+        let last = in_routine(&context, &function, || {
             sql_body::start(&mut Nested::new(runner, eval, invocation.snapshot()), &invocation)
         })?;
         Ok(Self { context, function, call: call.clone(), last })
@@ -40,8 +42,8 @@ impl SqlSet {
 
     /// The caller runs between two rows, so each has a frame of its own, with the routine's role and settings.
     fn fetch(&self, last: &mut LastStatement) -> Result<Option<Row>> {
-        Arc::clone(&self.context).routine_runner()?;
-        let value = self.context.in_routine(&self.function, || last.next(&self.function, &self.call))?;
+        Runner::for_routine(Arc::clone(&self.context))?;
+        let value = in_routine(&self.context, &self.function, || last.next(&self.function, &self.call))?;
         value.map(|value| row_of(value, &self.call)).transpose()
     }
 }

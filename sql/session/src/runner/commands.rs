@@ -5,15 +5,16 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
-use alluvium_catalog::{Privilege, Relation};
+use alluvium_catalog::{Catalog, Privilege, Relation};
 use alluvium_ddl::DdlContext;
 use alluvium_executor::StatementRunner;
-use alluvium_syntax::ast::{LockTable, ParsedStatement, Statement};
+use alluvium_syntax::ast::{Ddl, LockTable, ParsedStatement, Statement};
 use parking_lot::Mutex;
 use rand::RngCore;
 
 use super::Runner;
-use crate::Severity;
+use crate::context::service::DdlCall;
+use crate::format::Severity;
 
 impl Runner {
     /// Runs one of these statements, and returns its command tag.
@@ -26,11 +27,11 @@ impl Runner {
             }
             Statement::Listen(channel) => {
                 self.context.refuse_during_recovery("LISTEN")?;
-                self.context.listen(channel.name.clone());
+                self.context.announcements().listen(channel.name.clone());
                 "LISTEN"
             }
             Statement::Unlisten(channel) => {
-                self.context.unlisten(channel.as_ref().map(|channel| channel.name.clone()));
+                self.context.announcements().unlisten(channel.as_ref().map(|channel| channel.name.clone()));
                 "UNLISTEN"
             }
             Statement::Notify { channel, payload } => {
@@ -47,35 +48,34 @@ impl Runner {
             self.context.pin_catalog(&self.transaction)?;
         }
         self.repaired_catalog()?;
-        self.context.prune_temporary_usage()?;
+        self.context.usage().prune_temporary_usage(|| self.context.catalog())?;
         self.with_unrepaired_ddl(run)
     }
 
     /// The same with the temporary objects as they are.
     #[expect(clippy::disallowed_methods, reason = "salts of passwords must not repeat, also not in tests")]
-    pub fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+    pub(crate) fn with_unrepaired_ddl<T>(&self, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         self.context.note_work(true, true);
         let runner: Arc<dyn StatementRunner> = self.context.clone();
         let eval = self.context.eval_context();
         let notices = Mutex::new(Vec::new());
         let search_path = self.context.search_path();
-        let path_names_temporary =
-            self.context.settings.lock().typed().search_path.iter().any(|name| name == "pg_temp");
+        let path_names_temporary = self.context.settings().typed().search_path.iter().any(|name| name == "pg_temp");
         let (work_mem_bytes, spill_space) = self.context.work_space();
         let role = self.context.role();
         let context = DdlContext {
             transaction: &self.transaction,
             runner: Some(&runner),
-            tables_in_use: &self.context.tables_in_use(),
+            tables_in_use: &self.context.statement.tables_in_use(),
             manager: &self.context.server.catalogs,
-            changes: &self.context.changes,
+            changes: &self.context.connection.changes,
             database: self.context.database,
             role,
             creator: role,
             session_role: self.context.session_role(),
             search_path: &search_path,
             path_names_temporary,
-            temporary: &self.context.temporary,
+            temporary: &self.context.connection.temporary,
             eval: &eval,
             work_mem_bytes,
             row_ids: &self.context.server.row_ids,
@@ -84,9 +84,9 @@ impl Runner {
             notices: &notices,
             random: &|bytes| rand::rng().fill_bytes(bytes),
         };
-        let is_nested = self.context.is_in_ddl.swap(true, Ordering::Relaxed);
+        let is_nested = self.context.statement.is_in_ddl.swap(true, Ordering::Relaxed);
         let result = run(&context);
-        self.context.is_in_ddl.store(is_nested, Ordering::Relaxed);
+        self.context.statement.is_in_ddl.store(is_nested, Ordering::Relaxed);
         for notice in notices.into_inner() {
             self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
         }
@@ -152,6 +152,45 @@ impl Runner {
             }
         }
         Ok(())
+    }
+
+    /// Runs a DDL statement with `execute`, and with the steps that a service adds to it. Returns the command tag.
+    pub(crate) fn with_service_steps(
+        &self,
+        statement: &Ddl,
+        is_in_block: bool,
+        execute: impl FnOnce() -> Result<String>,
+    ) -> Result<String> {
+        self.context.server.services.run_ddl(DdlCall {
+            context: &self.context,
+            statement,
+            is_in_block,
+            execute: Box::new(execute),
+        })
+    }
+
+    /// The transaction's catalog, in which the temporary objects have followed the changes that other sessions made to permanent ones.
+    #[inline]
+    pub(crate) fn repaired_catalog(&self) -> Result<Arc<Catalog>> {
+        let catalog = self.context.catalog()?;
+        if catalog.needs_repair && !self.context.statement.is_in_ddl.load(Ordering::Relaxed) {
+            self.repair()
+        } else {
+            Ok(catalog)
+        }
+    }
+
+    #[cold]
+    fn repair(&self) -> Result<Arc<Catalog>> {
+        let hint =
+            "Another session has changed objects that temporary ones use. DISCARD TEMP drops all temporary objects.";
+        self.with_unrepaired_ddl(alluvium_ddl::repair_temporary_objects).map_err(|error| error.with_hint(hint))?;
+        let catalog = self.context.catalog()?;
+        if catalog.needs_repair {
+            let message = "could not serialize access due to concurrent schema change";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).with_hint(hint));
+        }
+        Ok(catalog)
     }
 }
 

@@ -1,11 +1,8 @@
 //! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
 
-mod auto_analyze;
 mod barriers;
 mod ddl_owner;
 mod estimates;
-mod hypothetical_indexes;
-mod index_advisor;
 mod load_memory;
 mod lookup_batches;
 mod notifications;
@@ -27,7 +24,8 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
-use crate::testing::Lines;
+use crate::testing::{Lines, connect_as};
+pub(crate) use crate::testing::{query, rows_and_tag};
 
 pub(crate) fn server() -> Arc<Server> {
     server_with_clock(Arc::new(|| 0))
@@ -41,48 +39,6 @@ pub(crate) fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Ar
 
 pub(crate) fn connect(server: &Arc<Server>) -> Session {
     connect_as(server, "postgres")
-}
-
-fn connect_as(server: &Arc<Server>, user: &str) -> Session {
-    let request = ConnectionRequest {
-        user: user.to_owned(),
-        database: "postgres".to_owned(),
-        client: "127.0.0.1:1".to_owned(),
-        server: "127.0.0.1:5432".to_owned(),
-        ..ConnectionRequest::default()
-    };
-    server.connect(request).expect("the role may connect")
-}
-
-/// Runs a Query message: its rows, then its last tag; or the SQLSTATE of its error.
-pub(crate) fn query(session: &mut Session, text: &str) -> String {
-    rows_and_tag(session, text)
-        .map_or_else(|error| error.code().to_owned(), |(rows, tag)| [rows, vec![tag]].concat().join(" "))
-}
-
-pub(crate) fn rows_and_tag(session: &mut Session, text: &str) -> Result<(Vec<String>, String)> {
-    let run = |session: &mut Session| -> Result<_> {
-        let mut lines = Lines::default();
-        let mut last = String::new();
-        if session.run_repeated(text)?.is_some() {
-            match session.fetch_simple(&mut lines)? {
-                Fetched::Complete(tag) => last = tag,
-                _ => panic!("{text} did not complete"),
-            }
-            session.end_statement_group()?;
-            return Ok((lines.0, last));
-        }
-        for statement in session.parse_script(text)? {
-            session.run_statement(statement)?;
-            match session.fetch_simple(&mut lines)? {
-                Fetched::Complete(tag) => last = tag,
-                _ => panic!("{text} did not complete"),
-            }
-        }
-        session.end_statement_group()?;
-        Ok((lines.0, last))
-    };
-    run(session).inspect_err(|_| session.statement_failed())
 }
 
 fn check(cases: &[(&str, &str)]) {

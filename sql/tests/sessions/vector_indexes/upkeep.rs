@@ -1,6 +1,7 @@
 //! Writes to indexed tables, DDL on them, and the steps that move pending rows into cells.
 
-use alluvium_session::{ConnectionRequest, Lane, StepRound, VectorStepper};
+use alluvium_maintenance::{Lane, StepRound, VectorStepper};
+use alluvium_session::ConnectionRequest;
 
 use super::super::{answer, connect};
 use super::{Bed, NEAR, insertion, nearest, run, vector_of};

@@ -22,6 +22,7 @@ pub mod strings;
 pub mod system;
 mod uuids;
 
+use std::any::Any;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
@@ -181,27 +182,6 @@ pub trait SessionFunctions: Send + Sync {
     fn check_routine(self: Arc<Self>, _routine: u32, _: &EvalContext) -> Result<Vec<Row>> {
         Err(alluvium_base::error::SqlError::unsupported("checking a routine without a session"))
     }
-    /// The row of `alluvium_vector_recall`: for so many rows of an index's table, each with so many neighbours.
-    fn vector_recall(
-        self: Arc<Self>,
-        _index: u32,
-        _samples: i32,
-        _neighbours: i32,
-        _: &EvalContext,
-    ) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("measuring an index without a session"))
-    }
-    /// The rows of a function of `hypopg`, or of a view of the index advisor.
-    fn index_advice(
-        self: Arc<Self>,
-        _call: system::index_advice::AdviceCall,
-        _args: &[Datum],
-        _: &EvalContext,
-    ) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("index advice without a session"))
-    }
-    /// Notes that the running transaction has added a step's worth of pending entries to a vector index.
-    fn owe_vector_step(&self, _table: u32, _index: u32) {}
     /// The session's interrupt, for threads that work for its statement.
     fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
         None
@@ -255,18 +235,15 @@ pub trait SessionFunctions: Send + Sync {
     fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
         Ok(0)
     }
-    /// Runs a function of replication slots.
-    fn open_replication(
-        &self,
-        _function: system::replication::ReplicationFunction,
+    /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
+    /// [`EvalContext::ask_service`] is the typed form of this method.
+    fn ask_service(
+        self: Arc<Self>,
+        _request: &dyn Any,
         _args: &[Datum],
-        _context: &EvalContext,
-    ) -> Result<FunctionRows> {
-        Err(alluvium_base::error::SqlError::unsupported("logical decoding without a session"))
-    }
-    /// The rows of `alluvium_check`: of one relation, or of everything.
-    fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
+        _: &EvalContext,
+    ) -> Result<Option<Box<dyn Any>>> {
+        Ok(None)
     }
     /// Data for system views that is not in the catalog.
     fn system_information(&self) -> &dyn system::information::SystemInformation {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::interrupt::{Announcement, Wait};
 use alluvium_base::testing::MemoryStore;
+use alluvium_services::testing::open_server;
 use alluvium_session::{Scheduler, Server, Session};
 use alluvium_storage::object::RetryPolicy;
 use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
@@ -36,7 +37,7 @@ impl Bed {
         let now_us = Arc::new(AtomicI64::new(0));
         let time_us = now_us.clone();
         let clock = Arc::new(move || time_us.load(Ordering::Relaxed));
-        let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), clock).unwrap();
+        let server = open_server(Arc::new(MemoryStore::default()), path.clone(), clock).unwrap();
         let operator_memory = server.operator_memory.clone();
         let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, operator_memory };
         let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();

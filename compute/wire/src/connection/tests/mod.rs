@@ -32,8 +32,8 @@ async fn connect() -> (DuplexStream, Arc<SessionContext>, tempfile::TempDir) {
     let (known, panics) = (Arc::clone(&context), AtomicBool::new(true));
     let clock = Arc::new(move || {
         let context = known.get().and_then(|context| context.upgrade());
-        let is_asked =
-            context.is_some_and(|own| own.settings.try_lock().is_some_and(|all| all.show("app.fault").is_ok()));
+        let is_asked = context
+            .is_some_and(|own| own.connection.settings.try_lock().is_some_and(|all| all.show("app.fault").is_ok()));
         assert!(!(is_asked && panics.swap(false, Ordering::Relaxed)), "injected");
         0
     });

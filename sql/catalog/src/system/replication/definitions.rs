@@ -1,6 +1,7 @@
 //! `pg_publication` with its related views, `pg_subscription`, and the security labels by which dumps keep their further options.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::system::subscription_status::IsDetached;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{Datum, Row};
 
@@ -138,7 +139,7 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     };
     let shows_connection = !catalog.is_past() && catalog.relation_by_oid(class::SUBSCRIPTION).is_some_and(may_read);
     for found in catalog.subscriptions() {
-        let enabled = found.enabled && !context.information().is_subscription_detached(found.oid)?;
+        let enabled = found.enabled && !context.eval.ask_service(IsDetached { subscription: found.oid }, &[])?;
         row!(rows,
             oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
             subname: &found.name, subowner: found.owner, subenabled: enabled, subbinary: found.binary,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::system::replication::SenderState;
+use alluvium_types::functions::system::replication::{ListSlots, SenderState};
 use alluvium_types::{Datum, Interval};
 
 use crate::READ_ALL_STATS_OID;
@@ -23,7 +23,7 @@ system_views! { "pg_catalog"
 }
 
 fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for slot in context.information().replication_slots()? {
+    for slot in context.eval.ask_service(ListSlots, &[])? {
         let database = context.catalog.database(slot.database).map(|database| database.name.clone());
         row!(rows,
             slot_name: slot.name, plugin: slot.plugin, slot_type: "logical", datoid: slot.database, database: database,
@@ -38,7 +38,7 @@ fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 }
 
 fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for slot in context.information().replication_slots()? {
+    for slot in context.eval.ask_service(ListSlots, &[])? {
         row!(rows,
             slot_name: slot.name, total_txns: slot.total_transactions.cast_signed(),
             total_bytes: slot.total_bytes.cast_signed(), stats_reset: context.started());

@@ -2,7 +2,8 @@
 
 use alluvium_base::error::Result;
 use alluvium_storage::Lsn;
-use alluvium_types::functions::system::subscription_status::{SubscriptionStatus, TableState};
+use alluvium_types::functions::system::replication::ListOrigins;
+use alluvium_types::functions::system::subscription_status::{ListSubscriptions, SubscriptionStatus, TableState};
 use alluvium_types::{Datum, Interval};
 
 use crate::Subscription;
@@ -44,13 +45,13 @@ fn lsn(position: Lsn) -> Datum {
 }
 
 fn of_database(context: &SystemContext<'_>) -> Result<Vec<SubscriptionStatus>> {
-    let mut all = context.information().subscriptions()?;
+    let mut all = context.eval.ask_service(ListSubscriptions, &[])?;
     all.retain(|status| status.database == context.catalog.database_oid());
     Ok(all)
 }
 
 fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for origin in context.information().replication_origins()? {
+    for origin in context.eval.ask_service(ListOrigins, &[])? {
         row!(rows, roident: origin.id, roname: origin.name);
     }
     for subscription in context.catalog.subscriptions() {
@@ -60,11 +61,11 @@ fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result
 }
 
 fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for origin in context.information().replication_origins()?.into_iter().filter(|origin| origin.remote_lsn > 0) {
+    for origin in context.eval.ask_service(ListOrigins, &[])?.into_iter().filter(|origin| origin.remote_lsn > 0) {
         row!(rows, local_id: origin.id, external_id: origin.name, remote_lsn: Datum::PgLsn(origin.remote_lsn),
             local_lsn: Datum::PgLsn(origin.local_lsn));
     }
-    for status in context.information().subscriptions()? {
+    for status in context.eval.ask_service(ListSubscriptions, &[])? {
         let Some(applied) = status.applied_lsn else { continue };
         row!(rows, local_id: status.oid, external_id: Subscription::origin_name(status.oid), remote_lsn: lsn(applied),
             local_lsn: lsn(status.worker.local_lsn));
@@ -73,7 +74,7 @@ fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) ->
 }
 
 fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for SubscriptionStatus { oid, name, worker, tables, .. } in context.information().subscriptions()? {
+    for SubscriptionStatus { oid, name, worker, tables, .. } in context.eval.ask_service(ListSubscriptions, &[])? {
         match worker.process.zip(worker.received) {
             Some((process, last)) => row!(rows, subid: oid, subname: &name, pid: process.cast_signed(),
                 received_lsn: lsn(last.lsn), last_msg_send_time: Datum::Timestamptz(last.sent_us),
@@ -91,7 +92,7 @@ fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 }
 
 fn pg_stat_subscription_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for SubscriptionStatus { oid, name, worker, .. } in context.information().subscriptions()? {
+    for SubscriptionStatus { oid, name, worker, .. } in context.eval.ask_service(ListSubscriptions, &[])? {
         row!(rows, subid: oid, subname: name, apply_error_count: worker.apply_errors.cast_signed(),
             sync_error_count: worker.copy_errors.cast_signed());
     }

@@ -139,9 +139,9 @@ system_views! { "pg_catalog"
     }
 }
 
-/// The views of the index advisor, which the session computes.
+/// The views of the index advisor, which its service computes.
 fn add_advice(call: AdviceCall, context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    context.eval.session.clone().index_advice(call, &[], context.eval).map(|found| rows.extend(found))
+    context.eval.ask_service(call, &[]).map(|found| rows.extend(found))
 }
 
 fn missing_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {

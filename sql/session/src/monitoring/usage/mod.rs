@@ -17,15 +17,14 @@ use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, CatalogManager, FIRST_USER_OID, Oid};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::Datum;
-use alluvium_types::functions::SessionFunction as F;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use self::relations::RelationTotals;
-use crate::{Server, SessionContext, TransactionCounts};
+use super::activity::{Activity, SessionActivity, TransactionCounts};
 
 /// A session as a source of counts.
-pub(crate) struct Source {
+pub(crate) struct UsageSource {
     database: Oid,
     is_client: bool,
     interrupt: Arc<Interrupt>,
@@ -36,7 +35,7 @@ pub(crate) struct Source {
     folded_for: Mutex<Option<(u64, i64)>>,
 }
 
-impl Source {
+impl UsageSource {
     pub(crate) fn new(
         database: Oid,
         is_client: bool,
@@ -73,7 +72,7 @@ struct Totals {
 #[derive(Default)]
 pub(crate) struct UsageStatistics {
     /// Locked before the totals.
-    sources: Mutex<HashMap<usize, Arc<Source>>>,
+    sources: Mutex<HashMap<usize, Arc<UsageSource>>>,
     totals: Mutex<Totals>,
 }
 
@@ -82,7 +81,7 @@ fn exists(relation: Oid, catalog: &Catalog) -> bool {
 }
 
 impl Totals {
-    fn fold(&mut self, source: &Source, catalogs: &CatalogManager) {
+    fn fold(&mut self, source: &UsageSource, catalogs: &CatalogManager) {
         let DatabaseTotals { usage, relations, .. } = self.databases.entry(source.database).or_default();
         let mut temporary = source.temporary.lock();
         let counts = source.interrupt.usage.take(|relation, more| {
@@ -104,7 +103,7 @@ impl Totals {
 
 impl UsageStatistics {
     /// Enters a session that has read the catalog of its database.
-    pub(crate) fn enter(&self, source: &Arc<Source>, catalogs: &CatalogManager) {
+    pub(crate) fn enter(&self, source: &Arc<UsageSource>, catalogs: &CatalogManager) {
         self.sources.lock().insert(source.key(), Arc::clone(source));
         let databases = &mut self.totals.lock().databases;
         if !databases.contains_key(&source.database) {
@@ -115,7 +114,7 @@ impl UsageStatistics {
     }
 
     /// Takes a session out, and keeps its counts.
-    pub(crate) fn leave(&self, source: &Source, catalogs: &CatalogManager) {
+    pub(crate) fn leave(&self, source: &UsageSource, catalogs: &CatalogManager) {
         let mut sources = self.sources.lock();
         if sources.remove(&source.key()).is_some() {
             source.interrupt.usage.end_transaction();
@@ -128,61 +127,73 @@ impl UsageStatistics {
         sources.values().for_each(|source| totals.fold(source, catalogs));
         totals
     }
-}
 
-impl Server {
-    /// The counters of some tables and indexes of a database, and the time since which all of its counters have been kept, in
-    /// microseconds since 2000-01-01 UTC.
-    pub fn relation_usage(&self, database: Oid, relations: &[Oid]) -> (Vec<Counters>, i64) {
-        let (totals, unused) = (self.usage.fold_all(&self.catalogs), DatabaseTotals::default());
+    /// The counters of some relations of a database, and the time of the database's last reset.
+    pub(crate) fn of_relations(
+        &self,
+        database: Oid,
+        relations: &[Oid],
+        catalogs: &CatalogManager,
+    ) -> (Vec<Counters>, Option<i64>) {
+        let totals = self.fold_all(catalogs);
+        let unused = DatabaseTotals::default();
         let database = totals.databases.get(&database).unwrap_or(&unused);
         let counters = relations.iter().map(|relation| database.relations.get(*relation)).collect();
-        (counters, database.usage.reset_us.unwrap_or(self.started_us))
+        (counters, database.usage.reset_us)
     }
-}
 
-impl SessionContext {
-    /// Makes the counts of the transaction that has ended visible.
+    /// Makes the counts of a session's transaction visible when it has ended.
     #[inline]
-    pub(crate) fn end_counting(&self) {
-        if self.interrupt.usage.end_transaction() {
-            self.fold_own_counts();
+    pub(crate) fn end_transaction(&self, source: &UsageSource, catalogs: &CatalogManager) {
+        if source.interrupt.usage.end_transaction() {
+            self.fold_one(source, catalogs);
         }
     }
 
     #[cold]
-    fn fold_own_counts(&self) {
-        self.server.usage.totals.lock().fold(&self.usage, &self.server.catalogs);
+    fn fold_one(&self, source: &UsageSource, catalogs: &CatalogManager) {
+        self.totals.lock().fold(source, catalogs);
     }
+}
 
+/// One session's access to the counters.
+pub(crate) struct SessionUsage<'a> {
+    pub statistics: &'a UsageStatistics,
+    pub catalogs: &'a CatalogManager,
+    pub sessions: &'a Activity,
+    pub source: &'a UsageSource,
+    pub activity: &'a SessionActivity,
+}
+
+impl SessionUsage<'_> {
     /// Forgets the counters of dropped temporary relations, if they may be many. Only DDL makes more of them.
-    pub(crate) fn prune_temporary_usage(&self) -> Result<()> {
-        if self.usage.temporary.lock().is_due() {
-            let catalog = self.catalog()?;
-            self.usage.temporary.lock().prune(|relation| exists(relation, &catalog));
+    pub(crate) fn prune_temporary_usage(&self, catalog: impl FnOnce() -> Result<Arc<Catalog>>) -> Result<()> {
+        if self.source.temporary.lock().is_due() {
+            let catalog = catalog()?;
+            self.source.temporary.lock().prune(|relation| exists(relation, &catalog));
         }
         Ok(())
     }
 
     /// The totals with all transactions that had ended when the statement first asked. A statement may ask for each of many rows.
     fn totals(&self) -> MutexGuard<'_, Totals> {
-        let statement = Some((self.interrupt.usage.transactions(), self.activity.now.lock().query_started_us));
-        let is_folded = std::mem::replace(&mut *self.usage.folded_for.lock(), statement) == statement;
-        if is_folded { self.server.usage.totals.lock() } else { self.server.usage.fold_all(&self.server.catalogs) }
+        let statement = Some((self.source.interrupt.usage.transactions(), self.activity.now.lock().query_started_us));
+        let is_folded = std::mem::replace(&mut *self.source.folded_for.lock(), statement) == statement;
+        if is_folded { self.statistics.totals.lock() } else { self.statistics.fold_all(self.catalogs) }
     }
 
     /// The counters of a table or an index of the session's database.
-    pub(crate) fn usage_of_relation(&self, relation: Oid) -> Counters {
+    pub(crate) fn of_relation(&self, relation: Oid) -> Counters {
         let totals = self.totals();
         if is_temporary_oid(relation) {
-            return self.usage.temporary.lock().get(relation);
+            return self.source.temporary.lock().get(relation);
         }
-        totals.databases.get(&self.database).map(|database| database.relations.get(relation)).unwrap_or_default()
+        totals.databases.get(&self.source.database).map(|database| database.relations.get(relation)).unwrap_or_default()
     }
 
-    pub(crate) fn usage_of_database(&self, database: Oid) -> DatabaseUsage {
+    pub(crate) fn of_database(&self, database: Oid) -> DatabaseUsage {
         let found = self.totals().databases.get(&database).map(|totals| (totals.usage, totals.transactions_before));
-        let ((usage, before), now) = (found.unwrap_or_default(), self.server.activity.transactions(database));
+        let ((usage, before), now) = (found.unwrap_or_default(), self.sessions.transactions(database));
         DatabaseUsage {
             committed: now.committed - before.committed,
             rolled_back: now.rolled_back - before.rolled_back,
@@ -190,52 +201,39 @@ impl SessionContext {
         }
     }
 
-    pub(crate) fn usage_of_pages(&self) -> IoUsage {
+    pub(crate) fn of_pages(&self) -> IoUsage {
         self.totals().io
     }
 
     /// Has the next read of the totals fold all sessions again.
     pub(crate) fn clear_usage_snapshot(&self) -> Datum {
-        *self.usage.folded_for.lock() = None;
+        *self.source.folded_for.lock() = None;
         Datum::text("")
     }
 
-    /// `pg_stat_reset()` and the like. 42501 unless the role may execute the function.
-    pub(crate) fn reset_usage(&self, function: F, args: &[Datum]) -> Result<Datum> {
-        self.catalog()?.require_built_in_call(self.role(), function.name(), args.len())?;
-        match args {
-            [Datum::Text(target)] => self.reset_shared(target)?,
-            [Datum::Oid(relation)] => self.reset_relations(Some(*relation)),
-            _ => self.reset_relations(None),
-        }
-        Ok(Datum::text(""))
-    }
-
     /// Resets one relation, or the database with all of its relations.
-    fn reset_relations(&self, relation: Option<Oid>) {
-        let server = &self.server;
-        let transactions = server.activity.transactions(self.database);
+    pub(crate) fn reset_relations(&self, relation: Option<Oid>, now_us: i64) {
+        let transactions = self.sessions.transactions(self.source.database);
         {
-            let mut totals = server.usage.fold_all(&server.catalogs);
-            let database = totals.databases.entry(self.database).or_default();
+            let mut totals = self.statistics.fold_all(self.catalogs);
+            let database = totals.databases.entry(self.source.database).or_default();
             if relation.is_none() {
                 (database.usage, database.transactions_before) = (DatabaseUsage::default(), transactions);
             }
             database.relations.reset(relation);
-            database.usage.reset_us = Some((server.clock)());
+            database.usage.reset_us = Some(now_us);
         }
-        for source in server.usage.sources.lock().values().filter(|source| source.database == self.database) {
+        for source in self.statistics.sources.lock().values().filter(|source| source.database == self.source.database) {
             source.temporary.lock().reset(relation);
         }
-        server.catalogs.analyses().reset_counts(self.database, relation);
-        self.changes.lock().temporary().analyses.reset_counts(self.database, relation);
+        self.catalogs.analyses().reset_counts(self.source.database, relation);
     }
 
-    fn reset_shared(&self, target: &str) -> Result<()> {
+    pub(crate) fn reset_shared(&self, target: &str, now_us: i64) -> Result<()> {
         match target {
             "io" => {
-                let reset = IoUsage { reset_us: Some((self.server.clock)()), ..IoUsage::default() };
-                self.server.usage.fold_all(&self.server.catalogs).io = reset;
+                let reset = IoUsage { reset_us: Some(now_us), ..IoUsage::default() };
+                self.statistics.fold_all(self.catalogs).io = reset;
                 Ok(())
             }
             "archiver" | "bgwriter" | "checkpointer" | "recovery_prefetch" | "slru" | "wal" => {

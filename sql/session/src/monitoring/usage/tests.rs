@@ -44,7 +44,7 @@ fn dropped_tables_are_forgotten_without_a_reader() {
     let churn = "CREATE TABLE t AS SELECT 1; CREATE TEMP TABLE u AS SELECT 1; DROP TABLE t, u";
     (0..270).for_each(|_| check(&mut session, churn, "DROP TABLE"));
     let permanent: usize = server.usage.totals.lock().databases.values().map(|totals| totals.relations.len()).sum();
-    let temporary = session.context().usage.temporary.lock().len();
+    let temporary = session.context().connection.usage.temporary.lock().len();
     assert!(permanent < 200 && temporary < 200, "{permanent} and {temporary}");
     check(&mut session, "SELECT n_tup_ins FROM pg_stat_user_tables", "1 1 SELECT 2");
 }

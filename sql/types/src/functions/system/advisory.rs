@@ -1,4 +1,4 @@
-//! Signatures of the advisory lock functions. The session implements them (`sql/session/src/transactions/advisory.rs`).
+//! Signatures of the advisory lock functions. The session implements them (`sql/session/src/functions/locks.rs`).
 
 use crate::DataType as T;
 use crate::functions::framework::define::session;

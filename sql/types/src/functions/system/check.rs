@@ -3,8 +3,9 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use crate::functions::system::service::ServiceRequest;
 use crate::functions::{EvalContext, FunctionRows, TableFunction};
-use crate::{DataType as T, Datum};
+use crate::{DataType as T, Datum, Row};
 
 const COLUMNS: &[(&str, T)] = &[("database", T::TEXT), ("relation", T::TEXT), ("page", T::INT8), ("problem", T::TEXT)];
 const ROUTINE_COLUMNS: &[(&str, T)] = &[
@@ -66,9 +67,41 @@ fn recall(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         let message = format!("the numbers of samples and neighbours must be between 1 and {MAX_RECALL_ROWS}");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(Box::new(context.session.clone().vector_recall(index, samples, neighbours, context)?.into_iter().map(Ok)))
+    Ok(Box::new(context.ask_service(MeasureRecall { index, samples, neighbours }, &[])?.into_iter().map(Ok)))
 }
 
 fn check(context: &EvalContext, relation: Option<u32>) -> Result<FunctionRows> {
-    Ok(Box::new(context.session.check(relation, context)?.into_iter().map(Ok)))
+    Ok(Box::new(context.ask_service(CheckConsistency { relation }, &[])?.into_iter().map(Ok)))
+}
+
+/// The request for the row of `alluvium_vector_recall`.
+pub struct MeasureRecall {
+    /// The OID of the index.
+    pub index: u32,
+    /// The number of rows that serve as query vectors.
+    pub samples: i32,
+    /// The number of neighbours that each search asks for.
+    pub neighbours: i32,
+}
+
+impl ServiceRequest for MeasureRecall {
+    type Answer = Vec<Row>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Err(SqlError::unsupported("measuring an index without its service"))
+    }
+}
+
+/// The request for the rows of `alluvium_check`.
+pub struct CheckConsistency {
+    /// The OID of the relation to check, or `None` for everything that the store holds.
+    pub relation: Option<u32>,
+}
+
+impl ServiceRequest for CheckConsistency {
+    type Answer = Vec<Row>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Err(SqlError::unsupported("alluvium_check without its service"))
+    }
 }

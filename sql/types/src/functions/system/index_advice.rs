@@ -1,13 +1,14 @@
-//! The extension `hypopg`, and the calls by which it and the views of the index advisor reach the session.
+//! The extension `hypopg`, and the calls by which it and the views of the index advisor reach the advisor's service.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 
 use crate::functions::extensions::{AvailableExtension, Oids, Script, SettingDefinition, SettingValues};
 use crate::functions::framework::define::scalar;
+use crate::functions::system::service::ServiceRequest;
 use crate::functions::{EvalContext, FunctionRows, TableFunction};
-use crate::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Row};
 
-/// A request that [`crate::functions::SessionFunctions::index_advice`] answers with rows.
+/// A request that the advisor's service answers with rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdviceCall {
     /// `hypopg_create_index`
@@ -36,6 +37,14 @@ pub enum AdviceCall {
     Unneeded,
     /// The view `alluvium_statement_samples`.
     Samples,
+}
+
+impl ServiceRequest for AdviceCall {
+    type Answer = Vec<Row>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Err(SqlError::unsupported("index advice without its service"))
+    }
 }
 
 /// The name of the setting that turns `hypopg` on.
@@ -119,10 +128,10 @@ pub static HYPOPG: AvailableExtension = AvailableExtension {
 };
 
 fn rows(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
-    Ok(Box::new(eval.session.clone().index_advice(call, args, eval)?.into_iter().map(Ok)))
+    Ok(Box::new(eval.ask_service(call, args)?.into_iter().map(Ok)))
 }
 
 /// The only value of the answer; NULL without one.
 fn value(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    Ok(eval.session.clone().index_advice(call, args, eval)?.into_iter().flatten().next().unwrap_or(Datum::Null))
+    Ok(eval.ask_service(call, args)?.into_iter().flatten().next().unwrap_or(Datum::Null))
 }

@@ -26,10 +26,6 @@ pub trait SystemInformation: Send + Sync {
     fn index_builds(&self) -> Vec<IndexBuildEntry> {
         Vec::new()
     }
-    /// The replication slots of the branch.
-    fn replication_slots(&self) -> Result<Vec<super::replication::SlotEntry>> {
-        Ok(Vec::new())
-    }
     /// The named stores of the cluster.
     fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>> {
         Ok(Vec::new())
@@ -105,18 +101,6 @@ pub trait SystemInformation: Send + Sync {
     /// Whether the running statement applies a change of a subscription. False in the routines that it calls.
     fn is_applying_change(&self) -> bool {
         false
-    }
-    /// The replication origins, other than those of subscriptions.
-    fn replication_origins(&self) -> Result<Vec<super::replication::OriginEntry>> {
-        Ok(Vec::new())
-    }
-    /// The committed subscriptions of all databases.
-    fn subscriptions(&self) -> Result<Vec<super::subscription_status::SubscriptionStatus>> {
-        Ok(Vec::new())
-    }
-    /// Whether a subscription belongs to another branch or store.
-    fn is_subscription_detached(&self, subscription: Oid) -> Result<bool> {
-        Ok(false)
     }
     /// The number of triggers that are running, one inside the other.
     fn trigger_depth(&self) -> i32 {

@@ -1,4 +1,4 @@
-//! Signatures of the functions of large objects. The session implements them (`sql/session/src/transactions/large_objects/mod.rs`).
+//! Signatures of the functions of large objects. The session implements them (`sql/session/src/functions/large_objects.rs`).
 
 use crate::DataType as T;
 use crate::functions::framework::define::session;

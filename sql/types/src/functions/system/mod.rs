@@ -12,6 +12,7 @@ pub mod large_object;
 pub(crate) mod locator;
 pub(crate) mod privileges;
 pub mod replication;
+pub mod service;
 pub(crate) mod session;
 pub(crate) mod session_function;
 pub mod subscription_status;

@@ -1,12 +1,13 @@
 //! Signatures of the functions of replication slots, and the rows of their views.
 
-use alluvium_base::error::SqlError;
+use alluvium_base::error::{Result, SqlError};
 
 use self::ReplicationFunction as F;
-use crate::functions::TableFunction;
+use crate::functions::system::service::ServiceRequest;
+use crate::functions::{FunctionRows, TableFunction};
 use crate::{BaseType, DataType as T};
 
-/// A function with a row type that the session answers.
+/// A function with a row type that the replication service answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationFunction {
     /// `pg_create_logical_replication_slot`
@@ -19,6 +20,36 @@ pub enum ReplicationFunction {
     ControlSystem,
     /// `pg_control_checkpoint`
     ControlCheckpoint,
+}
+
+impl ServiceRequest for ReplicationFunction {
+    type Answer = FunctionRows;
+
+    fn without_service() -> Result<Self::Answer> {
+        Err(SqlError::unsupported("logical decoding without its service"))
+    }
+}
+
+/// The request for the replication slots of the branch.
+pub struct ListSlots;
+
+impl ServiceRequest for ListSlots {
+    type Answer = Vec<SlotEntry>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Ok(Vec::new())
+    }
+}
+
+/// The request for the replication origins, other than those of subscriptions.
+pub struct ListOrigins;
+
+impl ServiceRequest for ListOrigins {
+    type Answer = Vec<OriginEntry>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Ok(Vec::new())
+    }
 }
 
 const CREATED: &[(&str, T)] = &[("slot_name", T::NAME), ("lsn", T::PG_LSN)];
@@ -64,7 +95,7 @@ macro_rules! answered {
             name: $name,
             args: $args,
             columns: $columns,
-            open: |context, args| context.session.open_replication($function, args, context),
+            open: |context, args| context.ask_service($function, args),
         }
     };
 }

@@ -1,7 +1,9 @@
 //! The state of subscriptions, for system views, metrics and the console. Times are microseconds since 2000-01-01 UTC.
 
-use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::Lsn;
+
+use crate::functions::system::service::ServiceRequest;
 
 /// One subscription. It does not contain the connection string.
 #[derive(Clone, Debug)]
@@ -132,4 +134,29 @@ pub enum TableState {
     Copying(u32),
     /// The copy holds the commits below this position, which is zero for a table that was not to be copied.
     Ready(Lsn),
+}
+
+/// The request for the committed subscriptions of all databases.
+pub struct ListSubscriptions;
+
+impl ServiceRequest for ListSubscriptions {
+    type Answer = Vec<SubscriptionStatus>;
+
+    fn without_service() -> Result<Self::Answer> {
+        Ok(Vec::new())
+    }
+}
+
+/// The question whether a subscription belongs to another branch or store.
+pub struct IsDetached {
+    /// The OID of the subscription.
+    pub subscription: u32,
+}
+
+impl ServiceRequest for IsDetached {
+    type Answer = bool;
+
+    fn without_service() -> Result<Self::Answer> {
+        Ok(false)
+    }
 }

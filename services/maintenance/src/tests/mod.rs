@@ -1,0 +1,14 @@
+//! Tests on a server that has only this service.
+
+mod auto_analyze;
+
+use std::sync::Arc;
+
+use alluvium_session::{Server, testing};
+
+use crate::MaintenanceService;
+
+pub(crate) fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
+    let directory = tempfile::tempdir().expect("a temporary directory").keep();
+    Arc::new(testing::open(&directory, clock).with_service(MaintenanceService::default()))
+}

@@ -1,0 +1,243 @@
+//! The background steps of vector indexes. They have no thread and no timer: the program calls [`VectorStepper::run_round`].
+//!
+//! A round gives a slice of time to each index that has been written to, in the databases that have been used.
+//!
+//! A function in an index can make its steps arbitrarily slow. Two rules keep it from holding up other indexes:
+//!
+//! - Each index is in one [`Lane`], and the rounds of the lanes run side by side. A step of the quick lane is cancelled after a second,
+//!   and its index moves to the slow lane until its steps are quick again.
+//! - The indexes of one owner share a second in each round. Those that have waited longest come first.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_base::supervision;
+use alluvium_catalog::{Index, IndexMethod, Oid};
+use alluvium_session::Server;
+use alluvium_storage::TreeId;
+use alluvium_vector::{STEP_ROWS, Step};
+use hashbrown::{HashMap, HashSet};
+use parking_lot::Mutex;
+
+use super::step_session::{STEP_TIMEOUT_US, StepSession};
+use crate::service::MaintenanceService;
+
+/// A round begins no further step of an index after this time.
+const SLICE_US: i64 = 200_000;
+/// The most steps of an index in one round, whatever the clock says.
+const SLICE_STEPS: u64 = 1024;
+/// The first and the longest pause after a failure.
+const PAUSES_US: (i64, i64) = (1_000_000, 600_000_000);
+
+/// The time after which a step of the quick lane is cancelled.
+pub(super) const QUICK_TIMEOUT_US: i64 = 1_000_000;
+/// A round begins no further index of an owner whose indexes have taken this time.
+const OWNER_US: i64 = 1_000_000;
+
+/// The indexes that a round serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lane {
+    /// Those whose steps are not known to be slow.
+    #[default]
+    Quick,
+    /// The others.
+    Slow,
+}
+
+/// The work of one round.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StepRound {
+    /// Steps that have placed pending rows.
+    pub placed: u64,
+    /// Steps that have split or dissolved a cell.
+    pub reshaped: u64,
+    /// Errors, which have been logged.
+    pub failed: u64,
+    /// Whether an index or an owner has used up its time, so that the next round should begin at once.
+    pub has_more: bool,
+}
+
+/// The state that is kept of an index between rounds.
+#[derive(Clone, Copy, Default)]
+struct IndexState {
+    /// Only the rounds of this lane change the state.
+    lane: Lane,
+    /// The start of its last slice.
+    served_us: i64,
+    /// Its tree and the count of writes to it, when a step last found nothing that it could do.
+    settled: Option<(TreeId, u64)>,
+    /// The time of its last failure, and the pause after that. The pause is 0 after a success.
+    failed_us: i64,
+    pause_us: i64,
+}
+
+impl IndexState {
+    fn is_pausing(&self, now_us: i64) -> bool {
+        (now_us - self.failed_us).abs() < self.pause_us
+    }
+
+    /// Rows that fail hold up no others: after those, a write ends the pause. After any other failure, nothing does.
+    fn is_due(&self, written: (TreeId, u64), now_us: i64) -> bool {
+        match self.settled {
+            Some(settled) => settled != written || self.pause_us > 0 && !self.is_pausing(now_us),
+            None => !self.is_pausing(now_us),
+        }
+    }
+}
+
+/// An index that a round has to serve.
+struct Due {
+    database: Oid,
+    owner: Oid,
+    index: Arc<Index>,
+    written: (TreeId, u64),
+    state: IndexState,
+}
+
+/// Keeps the vector indexes of one server drained.
+pub struct VectorStepper {
+    server: Arc<Server>,
+    interrupt: Arc<Interrupt>,
+    /// By database and index.
+    indexes: Mutex<HashMap<(Oid, Oid), IndexState>>,
+}
+
+impl VectorStepper {
+    /// One that has examined no index yet.
+    pub fn new(server: Arc<Server>) -> Self {
+        Self { server, interrupt: Arc::default(), indexes: Mutex::default() }
+    }
+
+    /// Runs the steps that are due in a lane, which must have no other round. It blocks, and needs the stack of a statement.
+    pub fn run_round(&self, lane: Lane) -> StepRound {
+        let (server, mut round) = (&self.server, StepRound::default());
+        let is_empty = lane == Lane::Slow && self.indexes.lock().values().all(|state| state.lane != lane);
+        if is_empty || server.store.is_standby() {
+            return round;
+        }
+        let _waits = supervision::interruptible(&self.interrupt);
+        let mut spent_us = HashMap::<Oid, i64>::new();
+        for mut due in self.find_due(lane).into_iter().take_while(|_| !self.interrupt.ends_session()) {
+            let spent_us = spent_us.entry(due.owner).or_default();
+            if *spent_us >= OWNER_US {
+                round.has_more = true;
+                continue;
+            }
+            if let Err(error) = self.tend(&mut due, &mut round) {
+                round.failed += 1;
+                let (index, sqlstate, reason) = (due.index.name.as_str(), error.code(), error.message());
+                tracing::warn!(database = due.database, index, sqlstate, reason, "a step of a vector index failed");
+            }
+            *spent_us += (server.clock)() - due.state.served_us;
+            self.indexes.lock().insert((due.database, due.index.oid), due.state);
+        }
+        round
+    }
+
+    /// Cancels the steps that take too long or hold up a transaction, those of writers included. To be called often.
+    pub fn supervise(&self) {
+        MaintenanceService::of(&self.server).step_sessions.supervise(&self.server);
+    }
+
+    /// Interrupts the running rounds. Later ones do nothing.
+    pub fn stop(&self) {
+        self.interrupt.raise(InterruptReason::Shutdown);
+        self.supervise();
+    }
+
+    /// The indexes to serve, those first that have waited longest. It forgets the indexes of the lane that are gone.
+    fn find_due(&self, lane: Lane) -> Vec<Due> {
+        let (server, mut all) = (&self.server, Vec::new());
+        for database in server.catalogs.databases_in_use() {
+            // Every statement in that database reports the error.
+            let Ok(catalog) = server.catalogs.committed(database) else { continue };
+            if catalog.schema_of_builtin(IndexMethod::Hnsw.extension()).is_none() {
+                continue;
+            }
+            for table in catalog.tables() {
+                all.extend(table.stepped_indexes().map(|index| Due {
+                    database,
+                    owner: table.owner,
+                    index: Arc::clone(index),
+                    written: (index.tree(), server.store.written_rows(index.tree())),
+                    state: IndexState::default(),
+                }));
+            }
+        }
+        let now_us = (server.clock)();
+        let present: HashSet<_> = all.iter().map(|due| (due.database, due.index.oid)).collect();
+        let mut states = self.indexes.lock();
+        states.retain(|key, state| state.lane != lane || present.contains(key));
+        all.retain_mut(|due| {
+            due.state = states.get(&(due.database, due.index.oid)).copied().unwrap_or_default();
+            due.state.lane == lane && due.state.is_due(due.written, now_us)
+        });
+        all.sort_by_key(|due| due.state.served_us);
+        all
+    }
+
+    /// Runs a slice of an index's steps. An error is returned at most once in its pause.
+    fn tend(&self, Due { database, index, written, state, .. }: &mut Due, round: &mut StepRound) -> Result<()> {
+        let (served_us, lane, before) = ((self.server.clock)(), state.lane, round.placed + round.reshaped);
+        let (target, is_pausing) = ((*database, index.table, index.oid), state.is_pausing(served_us));
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_slice(target, lane, served_us + SLICE_US, round)));
+        let spent_us = (self.server.clock)() - served_us;
+        let has_worked = round.placed + round.reshaped > before;
+        state.served_us = served_us;
+        if spent_us > QUICK_TIMEOUT_US {
+            state.lane = Lane::Slow;
+        } else if has_worked && spent_us < QUICK_TIMEOUT_US / 2 {
+            state.lane = Lane::Quick;
+        }
+        let fresh = IndexState { lane: state.lane, served_us, ..IndexState::default() };
+        let (settled, error) = match outcome.unwrap_or_else(|_| Err(SqlError::internal("a step panicked"))) {
+            Ok(Step::Idle) => {
+                *state = IndexState { settled: Some(*written), ..fresh };
+                return Ok(());
+            }
+            Ok(Step::Stuck(error)) => (Some(*written), error),
+            Err(error) if lane == Lane::Slow || state.lane == Lane::Quick => (None, error),
+            // A step that has outlasted the quick lane is repeated in the slow one.
+            Ok(Step::Busy | Step::Placed { .. } | Step::Reshaped) | Err(_) => {
+                *state = fresh;
+                return Ok(());
+            }
+        };
+        state.settled = settled;
+        if is_pausing || self.interrupt.ends_session() {
+            return Ok(());
+        }
+        (state.failed_us, state.pause_us) =
+            ((self.server.clock)(), (4 * state.pause_us).clamp(PAUSES_US.0, PAUSES_US.1));
+        Err(error)
+    }
+
+    /// Runs steps until one does no work or the time is up, and returns the last.
+    fn run_slice(&self, target: (Oid, Oid, Oid), lane: Lane, deadline_us: i64, round: &mut StepRound) -> Result<Step> {
+        let timeout_us = if lane == Lane::Quick { QUICK_TIMEOUT_US } else { STEP_TIMEOUT_US };
+        let Some(mut session) = StepSession::open(&self.server, target, &self.interrupt, timeout_us)? else {
+            return Ok(Step::Busy);
+        };
+        let (mut steps, mut has_caught_up) = (0, false);
+        loop {
+            let step = session.step()?;
+            match step {
+                // Rows that have come since wait for the next round: a step for each would cost far more.
+                Step::Placed { rows } if rows < STEP_ROWS && has_caught_up => {
+                    round.placed += 1;
+                    return Ok(step);
+                }
+                Step::Placed { rows } => (round.placed, has_caught_up) = (round.placed + 1, rows < STEP_ROWS),
+                Step::Reshaped => round.reshaped += 1,
+                Step::Idle | Step::Busy | Step::Stuck(_) => return Ok(step),
+            }
+            steps += 1;
+            if steps == SLICE_STEPS || (self.server.clock)() >= deadline_us || self.interrupt.ends_session() {
+                round.has_more = true;
+                return Ok(step);
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `pg_logical_emit_message`: messages to the consumers of the change feed.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::NewChange;
+use alluvium_catalog::changes::{MessageSizes, encode_message};
+use alluvium_session::SessionContext;
+use alluvium_types::Datum;
+
+/// The part of the largest value (1/n) that a message may have. Any role can emit one, JSON may make it six times as long, and a
+/// consumer cannot pass a message that it fails to decode.
+const VALUE_SHARE: usize = 8;
+
+/// Emits a message, and returns its position. A transactional one has none before its commit, so a lower one is returned.
+pub(crate) fn emit_message(
+    context: &SessionContext,
+    is_transactional: bool,
+    prefix: &Datum,
+    content: &Datum,
+) -> Result<Datum> {
+    let store = &context.server.store;
+    if store.is_standby() {
+        let message = "cannot execute pg_logical_emit_message() during recovery";
+        return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    let content = match content {
+        Datum::Bytea(bytes) => &bytes[..],
+        text => text.as_str().unwrap_or_default().as_bytes(),
+    };
+    let (prefix, limit_bytes) =
+        (prefix.as_str().unwrap_or_default(), alluvium_base::memory::max_value_bytes() / VALUE_SHARE);
+    if prefix.len() + content.len() > limit_bytes {
+        let message = format!("logical decoding message exceeds the limit of {limit_bytes} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    let _reserved = alluvium_base::memory::reserve(2 * content.len())?;
+    let bytes = encode_message(prefix, content);
+    let message_bytes = MessageSizes::of_message(&bytes);
+    let change = NewChange { database: context.database, xid: 0, descriptions: &[], bytes: &bytes, message_bytes };
+    if !is_transactional {
+        // After a failover, an undurable position would belong to another change.
+        let position = store.change_feed()?.append(change)?;
+        return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));
+    }
+    let xid = context.assign_transaction_number()? as u32;
+    let transaction = context.transaction().ok_or_else(|| SqlError::internal("a message has no transaction"))?;
+    context.note_work(true, false);
+    transaction.capture(NewChange { xid, ..change })?;
+    Ok(Datum::PgLsn(store.visible_lsn().0))
+}

@@ -1,0 +1,260 @@
+//! The state of the session and its server that system views read.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
+use alluvium_catalog::Privilege;
+use alluvium_catalog::temporary::is_temporary_oid;
+use alluvium_settings::{DEFINITIONS, Kind, Settings};
+use alluvium_storage::TreeId;
+use alluvium_syntax::Disclosure;
+use alluvium_types::functions::system::information::{
+    Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
+    SystemInformation, TableAnalyses,
+};
+use alluvium_types::functions::{EvalContext, FunctionRows};
+use alluvium_types::{Inet, TypeLookup};
+
+use crate::client::copy::ledger::ledger_rows;
+use crate::context::SessionContext;
+use crate::functions::locks::lock_entries;
+use crate::functions::sequences::{position_of, sequence};
+use crate::monitoring::activity::{ActivityState, SessionActivity};
+use crate::monitoring::locks::wait_event;
+use crate::runner::triggers::event::{commands_of_event, drops_of_event};
+
+impl SystemInformation for SessionContext {
+    fn current_role(&self) -> u32 {
+        self.role()
+    }
+
+    fn checks_constraints(&self) -> bool {
+        self.settings().typed().checks_constraints
+    }
+
+    fn is_replica_session(&self) -> bool {
+        self.settings().typed().is_replica_session
+    }
+
+    fn is_applying_change(&self) -> bool {
+        self.statement.frames.is_apply()
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.statement.frames.trigger_depth() as i32
+    }
+
+    fn transition_table(&self, name: &str) -> Option<alluvium_types::functions::system::information::TransitionTable> {
+        self.statement.frames.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
+    }
+
+    fn ddl_commands(&self, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        commands_of_event(self, eval)
+    }
+
+    fn dropped_objects(&self) -> Result<Vec<alluvium_types::Row>> {
+        drops_of_event(self)
+    }
+
+    fn publication_tables(&self, name: &str, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        let (catalog, search_path) = (self.catalog()?, SystemInformation::search_path(self));
+        alluvium_catalog::stored::Deparser { catalog: &catalog, search_path: &search_path, eval }
+            .publication_tables(name)
+    }
+
+    fn transition_rows(&self, trigger: u32, new: bool) -> Result<alluvium_types::functions::FunctionRows> {
+        self.statement.frames.rows_of_transition(trigger, new)
+    }
+
+    fn may_read(&self, table: u32, column: Option<usize>) -> bool {
+        self.catalog().is_ok_and(|catalog| match column {
+            _ if catalog.table(table).is_some_and(|table| catalog.is_subject_to_policies(self.role(), table)) => false,
+            Some(column) => catalog.has_column_privilege(self.role(), table, column, Privilege::Select),
+            None => catalog.has_privilege(self.role(), table, Privilege::Select),
+        })
+    }
+
+    fn require_usage(&self, relation_name: &str) -> Result<()> {
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.connection.changes.lock())?;
+        catalog.require_usage_of_name(self.role(), relation_name)
+    }
+
+    fn catalog_of(&self, database: u32) -> Result<Arc<dyn TypeLookup>> {
+        Ok(self.server.catalogs.committed(database)?)
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        SessionContext::search_path(self)
+    }
+
+    fn prepared_statements(&self) -> Vec<PreparedStatementEntry> {
+        self.statement.listed.lock().0.clone()
+    }
+
+    fn cursors(&self) -> Vec<CursorEntry> {
+        let mut cursors = self.connection.cursors.entries();
+        cursors.extend(self.statement.listed.lock().1.iter().cloned());
+        cursors.sort_by(|a, b| a.name.cmp(&b.name));
+        cursors
+    }
+
+    fn named_stores(&self) -> Result<Vec<alluvium_types::functions::system::ingest::StoreEntry>> {
+        self.server.host.stores.as_ref().map_or_else(|| Ok(Vec::new()), |stores| stores.list())
+    }
+
+    fn loaded_files(&self, table: u32) -> Result<FunctionRows> {
+        ledger_rows(self, table)
+    }
+
+    fn access_rules(&self) -> Result<Vec<alluvium_types::functions::system::access::RuleEntry>> {
+        self.server.host.access_file.as_ref().map_or(Ok(Vec::new()), |file| file.entries())
+    }
+
+    fn listening_channels(&self) -> Vec<String> {
+        self.connection.listener.listening()
+    }
+
+    fn copies(&self) -> Vec<alluvium_types::functions::system::information::CopyEntry> {
+        self.server.copies.list()
+    }
+
+    fn index_builds(&self) -> Vec<alluvium_types::functions::system::information::IndexBuildEntry> {
+        self.server.catalogs.index_builds().list()
+    }
+
+    fn activity(&self) -> Vec<Activity> {
+        let clients = self.server.activity.sessions();
+        let workers = self.server.services.workers();
+        let locks = self.server.store.locks(None);
+        let sessions = clients.iter().map(|session| (session, None));
+        sessions
+            .chain(workers.iter().map(|worker| (&worker.activity, Some(worker.backend_type))))
+            .map(|(session, worker)| {
+                let now = session.now.lock().clone();
+                let (address, port) = client_of(session);
+                Activity {
+                    pid: session.process as i32,
+                    database: session.database_oid,
+                    role: session.role_oid,
+                    application_name: now.application_name.to_string(),
+                    client_address: address,
+                    client_port: port,
+                    encryption: session.encryption.clone(),
+                    backend_start_us: session.started_us,
+                    transaction_start_us: now.transaction_started_us,
+                    query_start_us: Some(now.query_started_us),
+                    state_change_us: Some(now.query_started_us),
+                    state: now.state.as_str().to_owned(),
+                    wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == session.process) {
+                        Some(lock) => Some(wait_event(lock)),
+                        None if now.state == ActivityState::Active => {
+                            let event = session.interrupt.wait().map(alluvium_base::interrupt::Wait::event);
+                            event.map(|(kind, name)| (kind.to_owned(), name.to_owned()))
+                        }
+                        None => Some(("Client".to_owned(), "ClientRead".to_owned())),
+                    },
+                    sender: now.sender,
+                    worker,
+                    query: now.query.show(Disclosure::WithoutPasswords).into_owned(),
+                }
+            })
+            .collect()
+    }
+
+    fn columnar_tables(&self) -> Vec<EngineTable> {
+        self.server.columnar_tables()
+    }
+
+    fn statements(&self) -> Vec<StatementTotals> {
+        self.server.statements.all()
+    }
+
+    fn relation_usage(&self, relation: u32) -> Counters {
+        self.usage().of_relation(relation)
+    }
+
+    fn database_usage(&self, database: u32) -> DatabaseUsage {
+        self.usage().of_database(database)
+    }
+
+    fn io_usage(&self) -> IoUsage {
+        self.usage().of_pages()
+    }
+
+    fn setting(&self, name: &str) -> Result<String> {
+        self.settings().show(name)
+    }
+
+    fn settings(&self) -> Vec<Setting> {
+        let settings: Settings = self.settings().clone();
+        DEFINITIONS
+            .iter()
+            .map(|definition| {
+                let (kind, unit, min, max, words) = match definition.kind {
+                    Kind::Bool => ("bool", None, None, None, Vec::new()),
+                    Kind::Integer { min, max, unit } => {
+                        ("integer", unit.as_str(), Some(min.to_string()), Some(max.to_string()), Vec::new())
+                    }
+                    Kind::Real => ("real", None, None, None, Vec::new()),
+                    Kind::Enum(words) => {
+                        ("enum", None, None, None, words.iter().map(|&word| word.to_owned()).collect())
+                    }
+                    Kind::Text | Kind::Lsn | Kind::Encoding | Kind::TimeZone | Kind::DateStyle | Kind::SearchPath => {
+                        ("string", None, None, None, Vec::new())
+                    }
+                };
+                let value = settings.raw(definition.name);
+                Setting {
+                    name: definition.name.to_owned(),
+                    source: settings.source(definition.name).as_str().to_owned(),
+                    value: value.to_owned(),
+                    unit: unit.map(str::to_owned),
+                    category: "Alluvium".to_owned(),
+                    description: definition.description.to_owned(),
+                    context: definition.context.as_str().to_owned(),
+                    kind: kind.to_owned(),
+                    min,
+                    max,
+                    enum_values: words,
+                    boot_value: definition.default.to_owned(),
+                    reset_value: settings.reset_value(definition.name).to_string(),
+                }
+            })
+            .collect()
+    }
+
+    fn tree_rows(&self, tree: TreeId) -> Option<f64> {
+        self.transaction()?.estimated_rows(tree).ok().flatten()
+    }
+
+    fn table_analyses(&self, table: u32) -> Result<TableAnalyses> {
+        let (server, catalog) = (&self.server, self.catalog()?);
+        let mut changes = self.connection.changes.lock();
+        let analyses = if is_temporary_oid(table) { &changes.temporary().analyses } else { server.catalogs.analyses() };
+        let found = catalog.table(table).map(|table| analyses.of(table, &catalog, &*server.store));
+        Ok(found.unwrap_or_default())
+    }
+
+    fn tree_pages(&self, tree: TreeId) -> Option<f64> {
+        self.transaction()?.estimated_pages(tree).ok().flatten()
+    }
+
+    fn read_sequence(&self, oid: u32) -> Result<SequencePosition> {
+        let sequence = sequence(self, oid)?;
+        position_of(self, &sequence)
+    }
+
+    fn locks(&self) -> Vec<LockEntry> {
+        lock_entries(self).unwrap_or_default()
+    }
+
+    fn sequence_position(&self, sequence: u32) -> Option<SequencePosition> {
+        position_of(self, self.catalog().ok()?.sequence(sequence)?).ok()
+    }
+}
+
+/// Address and port of a session's client.
+pub(super) fn client_of(session: &SessionActivity) -> (Option<Arc<Inet>>, Option<i32>) {
+    Inet::with_port(&session.client)
+}

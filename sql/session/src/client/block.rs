@@ -1,0 +1,570 @@
+//! Transaction blocks: implicit and explicit transactions, savepoints, failure.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
+use alluvium_catalog::Catalog;
+use alluvium_storage::Lsn;
+use alluvium_syntax::ast::{ParsedStatement, TransactionModes};
+
+use super::Session;
+use super::portal::State;
+use crate::context::SessionContext;
+use crate::context::lifecycle::Savepoint;
+use crate::format::{Severity, TransactionStatus, isolation_name};
+use crate::runner::Runner;
+
+/// Where a session stands between transactions.
+#[derive(Default)]
+pub(crate) enum Block {
+    /// No transaction.
+    #[default]
+    Idle,
+    /// One that ends with the statement group.
+    Implicit(Open),
+    /// One begun by BEGIN.
+    Explicit(Open),
+    /// One begun by BEGIN in which a statement failed. With savepoints it is still there to go back to.
+    Failed(Option<Open>),
+}
+
+/// A transaction of this session.
+pub(crate) struct Open {
+    runner: Runner,
+    savepoints: Vec<(String, Savepoint)>,
+    /// Savepoints of the exception blocks that are running.
+    subtransactions: usize,
+    /// Whether a statement has run: the isolation level is fixed from then on.
+    started: bool,
+    is_serializable: bool,
+}
+
+impl Block {
+    pub fn status(&self) -> TransactionStatus {
+        match self {
+            Block::Idle | Block::Implicit(_) => TransactionStatus::Idle,
+            Block::Explicit(_) => TransactionStatus::InTransaction,
+            Block::Failed(_) => TransactionStatus::Failed,
+        }
+    }
+
+    /// How many savepoints there are.
+    pub fn savepoints(&self) -> usize {
+        match self {
+            Block::Implicit(open) | Block::Explicit(open) => open.savepoints.len() + open.subtransactions,
+            Block::Idle | Block::Failed(_) => 0,
+        }
+    }
+
+    /// The runner of the transaction, if statements can run in it.
+    pub fn runner(&self) -> Option<&Runner> {
+        match self {
+            Block::Implicit(open) | Block::Explicit(open) => Some(&open.runner),
+            Block::Idle | Block::Failed(_) => None,
+        }
+    }
+
+    /// Notes that a block with exception handlers begins (1) or ends (-1).
+    pub fn count_subtransaction(&mut self, change: isize) {
+        if let Some(open) = self.open() {
+            open.subtransactions = open.subtransactions.saturating_add_signed(change);
+        }
+    }
+
+    /// Whether a statement has run in the transaction.
+    pub fn has_started(&self) -> bool {
+        matches!(self, Block::Implicit(open) | Block::Explicit(open) if open.started)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        matches!(self, Block::Idle)
+    }
+
+    fn open(&mut self) -> Option<&mut Open> {
+        match self {
+            Block::Implicit(open) | Block::Explicit(open) => Some(open),
+            Block::Idle | Block::Failed(_) => None,
+        }
+    }
+}
+
+fn no_transaction(statement: &str) -> SqlError {
+    SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, format!("{statement} can only be used in transaction blocks"))
+}
+
+impl Session {
+    /// 25P02 unless statements are accepted.
+    pub fn check_not_failed(&self) -> Result<()> {
+        match self.block {
+            Block::Failed(_) => Err(SqlError::new(
+                SqlState::IN_FAILED_SQL_TRANSACTION,
+                "current transaction is aborted, commands ignored until end of transaction block",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The running transaction, begun implicitly when there is none.
+    pub fn transaction(&mut self) -> Result<&Arc<dyn Transaction>> {
+        Ok(&self.runner()?.transaction)
+    }
+
+    /// The runner of the running transaction, which is begun implicitly if there is none.
+    #[inline]
+    pub fn runner(&mut self) -> Result<&Runner> {
+        self.check_not_failed()?;
+        self.begin_implicit()?;
+        if self.context.uses_past() {
+            let is_started = self.block.open().is_some_and(|open| open.started);
+            self.follow_as_of(is_started)?;
+        }
+        let open = self.block.open().expect("neither idle nor failed");
+        if open.is_serializable && !open.started {
+            self.context.identify_transaction();
+            defer_snapshot(&self.context, &*open.runner.transaction, self.deferrable)?;
+        }
+        open.started = true;
+        Ok(&open.runner)
+    }
+
+    /// Whether a statement runs in a transaction block, explicit or implicit.
+    pub(crate) fn is_in_block(&self, parsed: &ParsedStatement) -> bool {
+        parsed.in_implicit_block || self.block.status() != TransactionStatus::Idle
+    }
+
+    /// Begins an implicit transaction if none is running. Its modes can still be changed.
+    #[inline]
+    pub(crate) fn begin_implicit(&mut self) -> Result<()> {
+        if self.block.is_idle() {
+            self.block = Block::Implicit(self.start_transaction(TransactionModes::default())?);
+        }
+        Ok(())
+    }
+
+    fn check_writable(&self, modes: TransactionModes) -> Result<()> {
+        if modes.read_only == Some(false) && self.context.server.store.is_standby() {
+            let message = "cannot set transaction read-write mode during recovery";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
+    }
+
+    fn start_transaction(&mut self, modes: TransactionModes) -> Result<Open> {
+        self.check_writable(modes)?;
+        let (options, read_after, max_lag_ms) = {
+            let mut settings = self.context.settings();
+            let isolation = modes.isolation.unwrap_or(settings.typed().default_isolation);
+            let standby = self.context.server.store.is_standby();
+            let read_only = standby || modes.read_only.unwrap_or(settings.typed().default_read_only);
+            settings.overwrite_transaction_modes(isolation_name(isolation), read_only);
+            if modes.deferrable != self.deferrable {
+                self.deferrable = modes.deferrable;
+                let shown = if modes.deferrable == Some(true) { "on" } else { "off" };
+                settings.overwrite("transaction_deferrable", shown);
+            }
+            let typed = settings.typed();
+            (TransactionOptions { isolation, read_only }, typed.read_after, typed.max_lag_ms)
+        };
+        if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
+            self.context.server.store.block_until_durable(read_after)?;
+        }
+        let lag_ms = if max_lag_ms > 0 { self.context.server.store.lag().as_millis() } else { 0 };
+        if lag_ms > u128::from(max_lag_ms) {
+            let message = format!("this replica is {lag_ms} ms behind the primary");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Connect to another replica or the primary, or raise alluvium.max_lag."));
+        }
+        let transaction = self.context.server.store.begin(options, self.context.interrupt.clone())?;
+        self.context.begin_transaction(transaction.clone());
+        let runner = Runner { context: self.context.clone(), transaction };
+        let is_serializable = options.isolation == IsolationLevel::Serializable;
+        Ok(Open { runner, savepoints: Vec::new(), subtransactions: 0, started: false, is_serializable })
+    }
+
+    /// BEGIN.
+    pub(crate) fn begin(&mut self, mut modes: TransactionModes) -> Result<()> {
+        match std::mem::take(&mut self.block) {
+            Block::Idle => {
+                if self.context.settings().raw("default_transaction_deferrable") == "on" {
+                    modes.deferrable.get_or_insert(true);
+                }
+                self.block = Block::Explicit(self.start_transaction(modes)?);
+            }
+            Block::Implicit(open) => {
+                // BEGIN amid a group of statements: what ran before it belongs to the block, as in Postgres.
+                self.block = Block::Explicit(open);
+                self.set_transaction_modes(modes)?;
+            }
+            explicit @ Block::Explicit(_) => {
+                self.block = explicit;
+                let message = "there is already a transaction in progress";
+                self.notify(Severity::Warning, SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+                self.set_transaction_modes(modes)?;
+            }
+            failed @ Block::Failed(_) => {
+                self.block = failed;
+                self.check_not_failed()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// SET TRANSACTION.
+    pub(crate) fn set_transaction_modes(&mut self, modes: TransactionModes) -> Result<()> {
+        self.check_not_failed()?;
+        let options = match &self.block {
+            Block::Explicit(open) | Block::Implicit(open) => open.runner.transaction.options(),
+            Block::Idle | Block::Failed(_) => {
+                let message = "SET TRANSACTION can only be used in transaction blocks";
+                self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+                return Ok(());
+            }
+        };
+        self.check_writable(modes)?;
+        if let Some(deferrable) = modes.deferrable {
+            self.deferrable = modes.deferrable;
+            let shown = if deferrable { "on" } else { "off" };
+            self.context.settings().overwrite("transaction_deferrable", shown);
+        }
+        let wanted = TransactionOptions {
+            isolation: modes.isolation.unwrap_or(options.isolation),
+            read_only: modes.read_only.unwrap_or(options.read_only),
+        };
+        if wanted == options {
+            return Ok(());
+        }
+        let open = self.block.open().expect("checked above");
+        if wanted.isolation == options.isolation && wanted.read_only {
+            // Giving rights up is possible at any time.
+            open.runner.transaction.set_read_only(true);
+            self.context.settings().overwrite("transaction_read_only", "on");
+            return Ok(());
+        }
+        if open.started || open.savepoints.len() + open.subtransactions > 0 {
+            return Err(SqlError::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                if wanted.isolation == options.isolation {
+                    "transaction read-write mode must be set before any query"
+                } else {
+                    "SET TRANSACTION ISOLATION LEVEL must be called before any query"
+                },
+            ));
+        }
+        // Nothing has run yet: a new transaction with the wanted options is the same one.
+        open.runner.transaction.rollback();
+        let (isolation, read_only) = (Some(wanted.isolation), Some(wanted.read_only));
+        let modes = TransactionModes { isolation, read_only, deferrable: self.deferrable };
+        let fresh = self.start_transaction(modes)?;
+        *self.block.open().expect("checked above") = fresh;
+        Ok(())
+    }
+
+    /// SET TRANSACTION SNAPSHOT.
+    pub fn import_snapshot(&mut self, name: &str) -> Result<()> {
+        self.check_not_failed()?;
+        let Some(open) = self.block.open() else { return Err(no_transaction("SET TRANSACTION SNAPSHOT")) };
+        if open.started || !open.savepoints.is_empty() {
+            let message = "SET TRANSACTION SNAPSHOT must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        if open.runner.transaction.options().isolation.is_by_statement() {
+            let message = "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        open.started = true;
+        let transaction = &open.runner.transaction;
+        let is_deferrable = self.deferrable == Some(true);
+        self.context.server.exported_snapshots.import(self.context.database, name, transaction, is_deferrable)?;
+        self.context.pin_catalog(transaction)
+    }
+
+    /// COMMIT. Answers the command tag: a failed transaction's COMMIT is a ROLLBACK.
+    pub(crate) fn commit(&mut self, chain: bool) -> Result<&'static str> {
+        let modes = self.chain_modes("COMMIT AND CHAIN", chain)?;
+        self.before_commit()?;
+        let tag = match std::mem::take(&mut self.block) {
+            Block::Idle => {
+                self.warn_no_transaction();
+                self.context.end_settings(true);
+                "COMMIT"
+            }
+            Block::Implicit(open) => {
+                self.warn_no_transaction();
+                self.commit_open(open)?;
+                "COMMIT"
+            }
+            Block::Explicit(open) => {
+                self.commit_open(open)?;
+                "COMMIT"
+            }
+            Block::Failed(open) => {
+                self.roll_back_open(open);
+                "ROLLBACK"
+            }
+        };
+        if chain {
+            self.block = Block::Explicit(self.start_transaction(modes)?);
+        }
+        Ok(tag)
+    }
+
+    /// ROLLBACK.
+    pub(crate) fn rollback(&mut self, chain: bool) -> Result<()> {
+        let modes = self.chain_modes("ROLLBACK AND CHAIN", chain)?;
+        match std::mem::take(&mut self.block) {
+            Block::Idle => {
+                self.warn_no_transaction();
+                self.context.end_settings(false);
+            }
+            Block::Implicit(open) => {
+                self.warn_no_transaction();
+                self.roll_back_open(Some(open));
+            }
+            Block::Explicit(open) => self.roll_back_open(Some(open)),
+            Block::Failed(open) => self.roll_back_open(open),
+        }
+        if chain {
+            self.block = Block::Explicit(self.start_transaction(modes)?);
+        }
+        Ok(())
+    }
+
+    /// Runs the work deferred to the end of the transaction. An error rolls it back.
+    fn before_commit(&mut self) -> Result<()> {
+        if !matches!(self.block, Block::Implicit(_) | Block::Explicit(_)) {
+            return Ok(());
+        }
+        let prepared = self.finish_deferred_work().and_then(|()| self.context.prepare_commit(|| self.run_on_commit()));
+        prepared.inspect_err(|_| self.abort_transaction())
+    }
+
+    /// Runs the deferred events, and reads the cursors that outlive the transaction to their ends. No statement of the user runs afterwards.
+    fn finish_deferred_work(&self) -> Result<()> {
+        let runner = self.block.runner().expect("a transaction is open");
+        let has_checks = || !self.context.deferred().is_empty();
+        // A trigger may open a cursor, and a function in a cursor's query may defer further events.
+        loop {
+            if has_checks() {
+                runner.check_deferred(None)?;
+            }
+            self.context.connection.cursors.hold(|cursor| cursor.hold || cursor.is_pinned())?;
+            if !has_checks() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The modes that AND CHAIN hands on. The settings know them of a failed transaction too.
+    fn chain_modes(&self, statement: &str, chain: bool) -> Result<TransactionModes> {
+        if !chain {
+            return Ok(TransactionModes::default());
+        }
+        if !matches!(self.block, Block::Explicit(_) | Block::Failed(_)) {
+            return Err(no_transaction(statement));
+        }
+        Ok(self.current_modes())
+    }
+
+    fn current_modes(&self) -> TransactionModes {
+        let settings = self.context.settings();
+        let isolation = Some(alluvium_settings::isolation(settings.raw("transaction_isolation")));
+        let read_only = Some(settings.raw("transaction_read_only") == "on");
+        TransactionModes { isolation, read_only, deferrable: self.deferrable }
+    }
+
+    fn warn_no_transaction(&self) {
+        let message = "there is no transaction in progress";
+        self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+    }
+
+    fn commit_open(&mut self, open: Open) -> Result<()> {
+        // Portals read at the transaction's snapshots.
+        self.portals.clear();
+        open.runner.context.commit(&mut self.commit_lsn)
+    }
+
+    /// `open` is `None` for a failed block whose transaction has been aborted already.
+    fn roll_back_open(&mut self, open: Option<Open>) {
+        self.portals.clear();
+        if open.is_some() {
+            self.context.abort();
+        }
+        self.context.end_aborted();
+    }
+
+    /// Rolls back whatever is open; the session's end.
+    pub(crate) fn abort_transaction(&mut self) {
+        match std::mem::take(&mut self.block) {
+            Block::Idle => {}
+            Block::Implicit(open) | Block::Explicit(open) => self.roll_back_open(Some(open)),
+            Block::Failed(open) => self.roll_back_open(open),
+        }
+    }
+
+    /// Whether [`Session::end_statement_group`] has a transaction to commit. Otherwise it neither waits nor runs a statement.
+    pub fn has_implicit_transaction(&self) -> bool {
+        matches!(self.block, Block::Implicit(_))
+    }
+
+    /// Ends the implicit transaction, if there is one: commits. Call at Sync and at the end of a Query.
+    pub fn end_statement_group(&mut self) -> Result<()> {
+        if self.has_implicit_transaction() {
+            self.begin_timing_commit();
+            self.before_commit()?;
+        }
+        match std::mem::take(&mut self.block) {
+            Block::Implicit(open) => self.commit_open(open)?,
+            // SET alone needs no transaction, and no later one may undo it.
+            Block::Idle => self.context.end_settings(true),
+            other => self.block = other,
+        }
+        Ok(())
+    }
+
+    /// A statement failed: its writes go; an implicit transaction is rolled back, a block is failed.
+    pub fn statement_failed(&mut self) {
+        self.count_without_commit();
+        self.copy_in = None;
+        self.context.statement_failed();
+        match std::mem::take(&mut self.block) {
+            Block::Idle => self.context.end_settings(false),
+            Block::Implicit(open) => self.roll_back_open(Some(open)),
+            Block::Explicit(open) if open.savepoints.is_empty() => {
+                // Nothing can be gone back to: give the locks back at once.
+                self.portals.clear();
+                self.context.abort();
+                self.block = Block::Failed(None);
+            }
+            Block::Explicit(open) => {
+                self.end_portals_of_failure(open.savepoints.len());
+                // What came after the last savepoint is lost in any case: others need not wait for its locks.
+                if let Some((_, savepoint)) = open.savepoints.last() {
+                    self.context.abort_to(savepoint);
+                }
+                self.block = Block::Failed(Some(open));
+            }
+            failed @ Block::Failed(_) => self.block = failed,
+        }
+    }
+
+    /// SAVEPOINT.
+    pub(crate) fn savepoint(&mut self, name: &str) -> Result<()> {
+        self.check_not_failed()?;
+        let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("SAVEPOINT")) };
+        open.savepoints.push((name.to_owned(), self.context.savepoint()));
+        Ok(())
+    }
+
+    /// RELEASE SAVEPOINT.
+    pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+        self.check_not_failed()?;
+        let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("RELEASE SAVEPOINT")) };
+        let position = position_of(&open.savepoints, name)?;
+        self.context.release(&open.savepoints[position].1);
+        open.savepoints.truncate(position);
+        self.release_portals(position);
+        Ok(())
+    }
+
+    /// ROLLBACK TO SAVEPOINT: also what brings a failed transaction back.
+    pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> Result<()> {
+        let mut open = match std::mem::take(&mut self.block) {
+            Block::Explicit(open) | Block::Failed(Some(open)) => open,
+            Block::Failed(None) => {
+                self.block = Block::Failed(None);
+                return Err(missing_savepoint(name));
+            }
+            other => {
+                self.block = other;
+                return Err(no_transaction("ROLLBACK TO SAVEPOINT"));
+            }
+        };
+        let found = position_of(&open.savepoints, name);
+        if let Ok(position) = found {
+            self.end_portals_after(position + 1);
+            open.savepoints.truncate(position + 1);
+            self.context.rollback_to(&open.savepoints[position].1);
+            self.block = Block::Explicit(open);
+            return Ok(());
+        }
+        self.block = Block::Failed(Some(open));
+        found.map(drop)
+    }
+
+    /// COMMIT or ROLLBACK in a procedure or a DO block: ends the implicit transaction and begins another.
+    pub(crate) fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()> {
+        let modes = if chain { self.current_modes() } else { TransactionModes::default() };
+        self.context.connection.cursors.hold(|cursor| cursor.is_pinned())?;
+        // The portal of the running statement is among those that have no state yet.
+        let unstarted = self.portals.extract_if(|portal| matches!(portal.state, State::New));
+        let ended = if commit {
+            self.end_statement_group()
+        } else {
+            self.abort_transaction();
+            Ok(())
+        };
+        unstarted.into_iter().for_each(|(name, portal)| self.portals.insert(name, portal));
+        // As in PostgreSQL, the procedure goes on only when its commit is durable.
+        let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
+        self.context.server.pass_on_notifications();
+        // An exception handler may go on after a failed commit.
+        self.block = Block::Implicit(self.start_transaction(modes)?);
+        ended.and(durable)
+    }
+
+    /// Makes the running transaction read at the time of the setting, if it has a value and no statement has run yet.
+    #[cold]
+    pub(crate) fn follow_as_of(&mut self, is_started: bool) -> Result<()> {
+        let transaction = |session: &Session| session.block.runner().expect("a transaction runs").transaction.clone();
+        let wanted = self.context.settings().typed().as_of.clone();
+        let Some(text) = wanted.filter(|_| !is_started) else {
+            return self.context.require_same_time(&*transaction(self));
+        };
+        let past = self.context.usable_past(&text)?;
+        let (isolation, read_only) = (Some(IsolationLevel::RepeatableRead), Some(true));
+        self.set_transaction_modes(TransactionModes { isolation, read_only, deferrable: None })?;
+        self.context.enter_past(&*transaction(self), &past)
+    }
+}
+
+fn position_of(savepoints: &[(String, Savepoint)], name: &str) -> Result<usize> {
+    savepoints.iter().rposition(|(known, _)| known == name).ok_or_else(|| missing_savepoint(name))
+}
+
+fn missing_savepoint(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, format!("savepoint \"{name}\" does not exist"))
+}
+
+/// Waits for the safe snapshot that DEFERRABLE or `alluvium.read_after` asks of a serializable transaction. It precedes the first
+/// table lock, for which the awaited transactions might wait in turn.
+#[cold]
+pub(crate) fn defer_snapshot(
+    context: &SessionContext,
+    transaction: &dyn Transaction,
+    deferrable: Option<bool>,
+) -> Result<()> {
+    if !transaction.options().read_only {
+        return Ok(());
+    }
+    let (store, settings) = (&context.server.store, context.settings());
+    let is_deferrable = deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
+    let read_after = if store.is_standby() { settings.typed().read_after } else { Lsn::ZERO };
+    drop(settings);
+    let must_be_current = is_deferrable || store.is_standby() && has_outdated_guards(context, transaction)?;
+    let at_least = if must_be_current { read_after.max(store.durable_lsn()) } else { read_after };
+    if at_least == Lsn::ZERO { Ok(()) } else { transaction.take_safe_snapshot(at_least) }
+}
+
+/// Whether a row policy, view or routine has changed since a replica's safe snapshot, which any role can hold back. A new
+/// transaction then waits as if it were DEFERRABLE.
+fn has_outdated_guards(context: &SessionContext, transaction: &dyn Transaction) -> Result<bool> {
+    let store = &*context.server.store;
+    let probe = store.begin(transaction.options(), Arc::default())?;
+    let statement = probe.begin_query()?;
+    if store.schema_version() <= statement.snapshot_lsn()?.0 {
+        return Ok(false);
+    }
+    let today = context.server.catalogs.committed(context.database)?;
+    Ok(!Catalog::load(&statement, store, context.database)?.has_same_guards(&today))
+}

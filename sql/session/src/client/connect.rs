@@ -1,0 +1,215 @@
+//! Session start: role, database, settings.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
+use alluvium_types::functions::system::access::Encryption;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use super::Session;
+use crate::context::SessionContext;
+use crate::context::identity::set_role;
+use crate::context::server::Server;
+use crate::format::Severity;
+use crate::monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
+
+/// The startup parameters of an authenticated client.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectionRequest {
+    /// Role.
+    pub user: String,
+    pub database: String,
+    /// Settings of the start-up packet, in order.
+    pub settings: Vec<(String, String)>,
+    /// `address:port` of the client.
+    pub client: String,
+    /// `address:port` of the server that the client has reached.
+    pub server: String,
+    /// Secret for cancel requests: random.
+    pub secret: u32,
+    /// The TLS session, if the connection has one.
+    pub encryption: Option<Encryption>,
+}
+
+impl Server {
+    /// Whether both roles exist, and `user` is `group` or a member of it. A superuser is not a member of every role.
+    pub fn is_member(&self, user: &str, group: &str) -> Result<bool> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let roles = catalog.role_by_name(user).zip(catalog.role_by_name(group));
+        Ok(roles.is_some_and(|(user, group)| catalog.is_member(user.oid, group.oid)))
+    }
+
+    /// Whether a role exists and has the attribute LOGIN.
+    pub fn may_log_in(&self, user: &str) -> Result<bool> {
+        Ok(self.catalogs.committed(POSTGRES_DATABASE_OID)?.role_by_name(user).is_some_and(|role| role.login))
+    }
+
+    /// The SCRAM verifier or MD5 hash of a role that may log in and whose password has not expired; `None` for any other.
+    pub fn verifier(&self, user: &str) -> Result<Option<String>> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let now_us = (self.clock)();
+        let role = catalog
+            .role_by_name(user)
+            .filter(|role| role.login && role.valid_until_us.is_none_or(|end_us| now_us <= end_us));
+        Ok(role.and_then(|role| role.password.clone()))
+    }
+
+    /// Begins a session for an authenticated client.
+    pub fn connect(self: &Arc<Self>, request: ConnectionRequest) -> Result<Session> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let role = catalog.role_by_name(&request.user).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                format!("role \"{}\" does not exist", request.user),
+            )
+        })?;
+        if !role.login {
+            return Err(SqlError::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                format!("role \"{}\" is not permitted to log in", request.user),
+            ));
+        }
+        let database = catalog.database_by_name(&request.database).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", request.database))
+        })?;
+        if !database.allow_connections {
+            let message = format!("database \"{}\" is not currently accepting connections", database.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+
+        let own = self.catalogs.committed(database.oid)?;
+        if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
+            return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
+        }
+        let interrupt = Arc::new(Interrupt::of_process(self.activity.next_process()));
+        let mut settings = Settings::default();
+        for (name, value) in self.services.fixed_settings() {
+            settings.overwrite(name, value);
+        }
+        if self.store.is_standby() {
+            settings.overwrite("in_hot_standby", "on");
+            settings.overwrite("transaction_read_only", "on");
+        }
+        if database.locale != alluvium_catalog::Locale::default() {
+            settings.overwrite("lc_collate", &database.locale.collate);
+            settings.overwrite("lc_ctype", &database.locale.ctype);
+        }
+        let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
+        set_role(&mut settings, &own, login_role, "session_authorization", &request.user, Scope::Startup)?;
+        let set = |settings: &mut Settings, name: &str, value: &str| {
+            if matches!(name.to_ascii_lowercase().as_str(), "role" | "session_authorization") {
+                set_role(settings, &own, login_role, name, value, Scope::Startup)
+            } else {
+                settings.set(name, value, Scope::Startup)
+            }
+        };
+        // Those of the server, ALTER SYSTEM, the database, then the role: one that is not valid must not keep anyone out. What the
+        // client asks for comes last and wins.
+        let set_all = || {
+            let options = self.services.default_settings().iter().chain(&self.defaults);
+            let mut invalid: Vec<_> =
+                options.filter_map(|(name, value)| settings.set_server_option(name, value).err()).collect();
+            invalid.extend(settings.follow_system(&own.system_settings().values));
+            for (stored, source) in [(&database.settings, Source::Database), (&role.settings, Source::Role)] {
+                for (name, value) in stored {
+                    match set(&mut settings, name, value) {
+                        Ok(()) => settings.note_source(name, source),
+                        Err(error) => invalid.push(error),
+                    }
+                }
+            }
+            invalid
+        };
+        let invalid = alluvium_base::supervision::supervise(&interrupt, set_all);
+        for (name, value) in &request.settings {
+            assignment::require_privilege(name, role.superuser)?;
+            set(&mut settings, name, value)?;
+        }
+        settings.take_changed_reports();
+        let mut session = self.new_session(request, settings, login_role, database, interrupt, true)?;
+        session.settings_version = own.version();
+        self.activity.enter(session.context.activity.clone(), role, database)?;
+        self.usage.enter(&session.context.connection.usage, &self.catalogs);
+        invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
+        Ok(session)
+    }
+
+    /// Begins a session for the server's own work, which is not in the activity table and gives way at any lock. The role need not
+    /// be allowed to log in. `None` if it or the database has been dropped.
+    pub fn background_session(
+        self: &Arc<Self>,
+        database: Oid,
+        role: Oid,
+        interrupt: Arc<Interrupt>,
+    ) -> Result<Option<Session>> {
+        let catalog = self.catalogs.committed(database)?;
+        let (Some(database), Some(role)) = (catalog.database(database), catalog.role(role)) else { return Ok(None) };
+        let (mut settings, login_role) =
+            (Settings::default(), SettingRole { oid: role.oid, superuser: role.superuser });
+        set_role(&mut settings, &catalog, login_role, "session_authorization", &role.name, Scope::Startup)?;
+        // As in PostgreSQL: objects that other roles have put into `public` must not capture the names in a function.
+        settings.set("search_path", "pg_catalog", Scope::Startup)?;
+        settings.set("lock_timeout", "1", Scope::Startup)?;
+        let request =
+            ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
+        let session = self.new_session(request, settings, login_role, database, interrupt, false)?;
+        self.usage.enter(&session.context.connection.usage, &self.catalogs);
+        Ok(Some(session))
+    }
+
+    fn new_session(
+        self: &Arc<Self>,
+        request: ConnectionRequest,
+        settings: Settings,
+        login_role: SettingRole,
+        database: &Database,
+        interrupt: Arc<Interrupt>,
+        is_client: bool,
+    ) -> Result<Session> {
+        let application_name = settings.show("application_name")?;
+        let now_us = (self.clock)();
+        let activity = Arc::new(SessionActivity {
+            process: interrupt.process(),
+            secret: request.secret,
+            user: request.user,
+            role_oid: login_role.oid,
+            database: request.database,
+            database_oid: database.oid,
+            client: request.client,
+            server: request.server,
+            encryption: request.encryption,
+            started_us: now_us,
+            interrupt,
+            now: Mutex::new(Now {
+                state: ActivityState::Idle,
+                query: Default::default(),
+                query_started_us: now_us,
+                transaction_started_us: None,
+                application_name: Arc::from(application_name),
+                transactions: TransactionCounts::default(),
+                sender: None,
+            }),
+        });
+        let context = Arc::new_cyclic(|own| {
+            SessionContext::new(self.clone(), settings, activity, login_role, database, is_client, own.clone())
+        });
+        context.settings_changed();
+        Ok(Session {
+            context,
+            block: Default::default(),
+            statements: HashMap::new(),
+            portals: Default::default(),
+            copy_in: None,
+            commit_lsn: None,
+            deferrable: None,
+            logged: None,
+            uncommitted: None,
+            settings_version: 0,
+            failed_files: Default::default(),
+        })
+    }
+}

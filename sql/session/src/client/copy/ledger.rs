@@ -1,0 +1,141 @@
+//! A table's ledger of files: its lock, and the functions that read and change it.
+//!
+//! Every writer of a ledger holds the table's SHARE UPDATE EXCLUSIVE lock, so entries need no locks of their own.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, TableLockMode, Transaction, WaitPolicy};
+use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
+use alluvium_catalog::{Oid, Table, denied};
+use alluvium_types::functions::FunctionRows;
+use alluvium_types::functions::system::information::SystemInformation;
+use alluvium_types::{Datum, Row};
+
+use super::attempts::Attempts;
+use super::stores::STORE_SCHEME;
+use crate::context::SessionContext;
+use crate::runner::Runner;
+
+/// The longest URL of a file, which is the key of its entry.
+pub(super) const MAX_URL_BYTES: usize = 2048;
+
+fn ledger_transaction(context: &SessionContext) -> Result<Arc<dyn Transaction>> {
+    context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))
+}
+
+fn ledger_table(context: &SessionContext, oid: Oid) -> Result<Arc<Table>> {
+    let table = context.catalog()?.table(oid).cloned();
+    table.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("table with OID {oid} does not exist")))
+}
+
+/// Takes the lock of a ledger's writers, and returns the table as it is then.
+pub(super) fn lock_ledger(context: &SessionContext, table: Oid, command: &str) -> Result<Arc<Table>> {
+    let transaction = ledger_transaction(context)?;
+    if transaction.options().read_only {
+        let message = format!("cannot execute {command} in a read-only transaction");
+        return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    context.note_work(true, true);
+    transaction.lock_table(
+        context.lock_space | u64::from(table),
+        TableLockMode::ShareUpdateExclusive,
+        WaitPolicy::Block,
+    )?;
+    ledger_table(context, table)
+}
+
+/// The same for a function that only the owner may call.
+fn lock_own_ledger(context: &SessionContext, oid: Oid, command: &str) -> Result<Arc<Table>> {
+    let table = ledger_table(context, oid)?;
+    if !context.catalog()?.acts_as(context.role(), table.owner) {
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)));
+    }
+    lock_ledger(context, oid, command)
+}
+
+/// `alluvium_skip_files`: creates the ledger if it is missing, and adds the files that it lacks. Returns their number.
+pub(crate) fn skip_files(context: &SessionContext, oid: Oid, urls: &[Datum]) -> Result<i64> {
+    let runner = Runner::for_routine(context.own.upgrade().expect("the session is running"))?;
+    let table = lock_own_ledger(context, oid, "alluvium_skip_files()")?;
+    if table.materialized.is_some() || table.tree.is_temporary() {
+        return Err(SqlError::unsupported("a ledger of files for a view or a temporary table"));
+    }
+    let ledger = match table.ledger {
+        Some(ledger) => ledger,
+        None => runner.with_ddl(|context| alluvium_ddl::create_ledger(&table, context))?,
+    };
+    let (state, read_us, mut added) = (FileState::Skipped, (context.server.clock)(), 0);
+    let entry = LedgerEntry { state, e_tag: None, bytes: 0, rows: 0, read_us, reason: None }.encode();
+    for url in urls {
+        context.interrupt.check()?;
+        let key = match url {
+            Datum::Text(url) if url.starts_with(STORE_SCHEME) && url.len() <= MAX_URL_BYTES => url.as_bytes(),
+            _ => {
+                let message =
+                    format!("each file must begin with {STORE_SCHEME} and have at most {MAX_URL_BYTES} bytes");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+        };
+        let statement = runner.transaction.begin_statement_at_newest()?;
+        if statement.get(ledger, key)?.is_none() {
+            statement.put(ledger, key, entry.clone())?;
+            added += 1;
+        }
+        statement.finish();
+    }
+    Ok(added)
+}
+
+/// `alluvium_forget_file`: removes an entry, so that the next run loads the file. False if there is none.
+pub(crate) fn forget_file(context: &SessionContext, oid: Oid, url: &str) -> Result<bool> {
+    let ledger = lock_own_ledger(context, oid, "alluvium_forget_file()")?.ledger;
+    let mut attempts = Attempts::read(&context.server.store, &*context.catalog()?, oid)?;
+    attempts.forget(url);
+    attempts.finish(&ledger_transaction(context)?)?;
+    let Some(ledger) = ledger else { return Ok(false) };
+    let statement = ledger_transaction(context)?.begin_statement_at_newest()?;
+    let exists = url.len() <= MAX_URL_BYTES && statement.get(ledger, url.as_bytes())?.is_some();
+    if exists {
+        statement.delete(ledger, url.as_bytes())?;
+    }
+    statement.finish();
+    Ok(exists)
+}
+
+/// `alluvium_loaded_files`. Reasons quote rows, so the role must be allowed to read all of the table.
+pub(crate) fn ledger_rows(context: &SessionContext, oid: Oid) -> Result<FunctionRows> {
+    let (transaction, table) = (ledger_transaction(context)?, ledger_table(context, oid)?);
+    if !context.may_read(oid, None) {
+        return Err(denied("table", &table.name));
+    }
+    if !context.server.store.is_standby() {
+        transaction.lock_table(context.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
+    }
+    // The snapshot comes first: a tree that is newer reads as empty, but one that was dropped before it cannot be read.
+    let statement = transaction.begin_query()?;
+    statement.fix_snapshot()?;
+    let Some(ledger) = ledger_table(context, oid)?.ledger else { return Ok(Box::new(std::iter::empty())) };
+    let mut cursor = statement.scan(ledger, KeyRange::ALL, Direction::Forward)?;
+    let guards = (statement, context.statement.use_tables(std::iter::once(oid)));
+    Ok(Box::new(std::iter::from_fn(move || {
+        let _guards = &guards;
+        match cursor.advance() {
+            Ok(found) => found.then(|| row(cursor.key(), cursor.value())),
+            Err(error) => Some(Err(error)),
+        }
+    })))
+}
+
+fn row(key: &[u8], value: &[u8]) -> Result<Row> {
+    let entry = LedgerEntry::decode(value)?;
+    Ok(vec![
+        Datum::text(String::from_utf8_lossy(key)),
+        Datum::text(entry.state.name()),
+        entry.e_tag.map_or(Datum::Null, Datum::text),
+        Datum::Int8(entry.bytes.cast_signed()),
+        Datum::Int8(entry.rows.cast_signed()),
+        Datum::Timestamptz(entry.read_us),
+        entry.reason.map_or(Datum::Null, Datum::text),
+    ])
+}

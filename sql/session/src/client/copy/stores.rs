@@ -1,0 +1,50 @@
+//! The meaning of `store://…`, and the privilege that it needs. If the first part is the name of a store, the rest is a path in that
+//! store. Otherwise all of it is a path in the server's own.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{READ_SERVER_FILES_OID, denied};
+use alluvium_executor::engine::StorePath;
+use alluvium_storage::object::ObjectStore;
+
+use crate::client::Session;
+
+/// The prefix of names in object stores.
+pub(super) const STORE_SCHEME: &str = "store://";
+
+/// A URL that the current role may use.
+pub(super) struct StoreUrl<'a> {
+    store: Option<ObjectStore>,
+    /// The text before the path.
+    pub root: &'a str,
+    path: &'a str,
+}
+
+impl StoreUrl<'_> {
+    pub fn path(&self) -> StorePath<'_> {
+        StorePath { store: self.store.as_ref(), path: self.path }
+    }
+}
+
+impl Session {
+    /// Resolves a URL that begins with [`STORE_SCHEME`]. 42501 without the privilege.
+    pub(super) fn store_url<'a>(&self, url: &'a str, is_export: bool) -> Result<StoreUrl<'a>> {
+        let rest = &url[STORE_SCHEME.len()..];
+        let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let named = self.context.server.host.stores.as_ref().map_or(Ok(None), |stores| stores.open(name))?;
+        let (catalog, role) = (self.context.catalog()?, self.context.role());
+        if let Some((entry, store)) = named {
+            if !catalog.may_use_store(role, &entry) {
+                return Err(denied("store", name));
+            }
+            return Ok(StoreUrl { store: Some(store), root: &url[..url.len() - path.len()], path });
+        }
+        if is_export {
+            self.require_export_privilege()?;
+        } else if !catalog.acts_as(role, READ_SERVER_FILES_OID) {
+            let message = "must be superuser or have privileges of the pg_read_server_files role to COPY from a file";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_hint("COPY FROM STDIN and psql's \\copy need no such privilege."));
+        }
+        Ok(StoreUrl { store: None, root: STORE_SCHEME, path: rest })
+    }
+}

@@ -1,0 +1,135 @@
+//! [`Session`]: the part of a session that follows the messages of its client: transaction blocks, prepared statements, portals and COPY.
+
+mod block;
+pub(crate) mod connect;
+pub(crate) mod copy;
+mod cursors;
+mod first_password;
+mod fragment;
+mod function_call;
+pub(crate) mod portal;
+mod portal_map;
+mod prepared;
+pub(crate) mod simple;
+pub(crate) mod statement_log;
+mod system_settings;
+mod temporary;
+mod timing;
+pub(crate) mod utility;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use alluvium_base::error::SqlError;
+use alluvium_storage::Lsn;
+use hashbrown::HashMap;
+
+use self::block::Block;
+use self::copy::from::CopyInProgress;
+use self::copy::new_files::FailedFiles;
+use self::portal_map::PortalMap;
+use self::statement_log::LoggedRequest;
+use self::timing::Uncommitted;
+use crate::context::SessionContext;
+use crate::features::notices::Notice;
+use crate::features::notifications::Notification;
+use crate::format::{Severity, TransactionStatus};
+use crate::plans::prepared::NamedStatement;
+
+/// One client's session.
+pub struct Session {
+    pub(crate) context: Arc<SessionContext>,
+    pub(crate) block: Block,
+    statements: HashMap<String, NamedStatement>,
+    portals: PortalMap,
+    pub(crate) copy_in: Option<CopyInProgress>,
+    commit_lsn: Option<Lsn>,
+    /// Whether the transaction was asked to be deferrable.
+    deferrable: Option<bool>,
+    failed_files: FailedFiles,
+    /// The running request, if its end may have to be logged.
+    logged: Option<LoggedRequest>,
+    uncommitted: Option<Uncommitted>,
+    /// The version of the catalog up to which the settings have the values of ALTER SYSTEM.
+    settings_version: u64,
+}
+
+impl Session {
+    /// The state that the statements of this session share.
+    pub fn context(&self) -> &Arc<SessionContext> {
+        &self.context
+    }
+
+    /// The LSN of a commit that the client has not been told of; await its durability first.
+    pub fn take_commit_lsn(&mut self) -> Option<Lsn> {
+        self.commit_lsn.take()
+    }
+
+    /// Notices since the last call, those below `client_min_messages` left out.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        self.context.take_notices()
+    }
+
+    /// Status for ReadyForQuery.
+    pub fn transaction_status(&self) -> TransactionStatus {
+        self.block.status()
+    }
+
+    /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
+    pub fn close(&mut self) {
+        self.count_without_commit();
+        self.portals.clear();
+        self.copy_in = None;
+        self.abort_transaction();
+        self.context.close();
+    }
+
+    pub(crate) fn notify(&self, severity: Severity, notice: SqlError) {
+        self.context.notify(severity, notice);
+    }
+
+    /// Whether [`Session::close`] may take more than microseconds, so that it needs a thread that may block.
+    pub fn close_may_wait(&self) -> bool {
+        !self.commit_is_quick() || self.context.close_may_wait()
+    }
+
+    /// Whether no transaction is running, not even an implicit one.
+    pub fn is_idle(&self) -> bool {
+        self.block.is_idle()
+    }
+
+    /// Whether a statement has run in the transaction, which may therefore have a snapshot.
+    pub fn has_run_statement(&self) -> bool {
+        self.block.has_started()
+    }
+
+    /// Whether the transaction has a savepoint.
+    pub fn is_in_subtransaction(&self) -> bool {
+        self.block.savepoints() > 0
+    }
+
+    /// An error that names the files which COPY with NEW_FILES has skipped as failed, if there are any. It is for a caller that cannot
+    /// show warnings. `tag` is the outcome of the command, whose work has committed.
+    pub fn failed_files_error(&self, tag: &str) -> Option<SqlError> {
+        self.failed_files.error(tag)
+    }
+
+    /// Notifications for the client, in the order of their commits; none amid a transaction. A call returns about 1 MiB at most,
+    /// and wakes the idle session again if more remain.
+    pub fn take_notifications(&self) -> Vec<Notification> {
+        if self.block.is_idle() { self.context.connection.listener.take() } else { Vec::new() }
+    }
+
+    /// The text of a Query or Parse message as the other methods must get it. It changes only if the session has
+    /// `standard_conforming_strings = off`.
+    #[inline]
+    pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.context.conforming(text)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

@@ -1,0 +1,764 @@
+//! Portals: a statement with its parameters, running or about to run.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::page_reads::PageReads;
+use alluvium_base::store;
+use alluvium_catalog::Oid;
+use alluvium_executor::{Execution, Keep};
+use alluvium_planner::PlannedStatement;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{Execute, ParsedStatement, Statement, TransactionControl};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
+
+use super::Session;
+use super::block::Block;
+use super::copy::export::Export;
+use super::timing::record_plan;
+use super::utility::{Utility, done};
+use crate::context::{EarlierEval, SessionContext};
+use crate::features::cursors::rows::{CursorRows, Walk, Walked};
+use crate::features::cursors::{cannot_run, missing_portal};
+use crate::format::Format;
+use crate::monitoring::statement_statistics::Call;
+use crate::plans::kinds::is_plannable;
+use crate::plans::prepared::{CachedPlan, NamedStatement, PlanRuns, Prepared, tag_of};
+use crate::plans::source::Source;
+use crate::routines::nested::Nested;
+use crate::runner::cursors::Fetching;
+
+/// A statement bound to its parameters.
+pub struct Portal {
+    pub(crate) prepared: Arc<Prepared>,
+    pub(crate) parameters: Arc<[Datum]>,
+    pub(crate) columns: Option<Arc<[OutputColumn]>>,
+    pub(crate) formats: Vec<Format>,
+    pub(crate) state: State,
+    /// Rows put out so far, for the command tag.
+    pub(crate) rows: u64,
+    /// Those of them that earlier Execute messages have given.
+    pub(crate) suspended_rows: u64,
+    /// How long it has run so far, in microseconds.
+    pub(crate) spent_us: i64,
+    /// The page reads of its earlier fetches.
+    pub(crate) reads: Option<Box<PageReads>>,
+    /// Its plan only reads, and that much.
+    pub(crate) is_bulk: bool,
+    /// The plan that it runs, if that was chosen before, its tables locked.
+    pub(crate) plan: Option<Arc<CachedPlan>>,
+    /// The plan that it has started with, until the statement is counted.
+    started_plan: Option<Arc<CachedPlan>>,
+    /// Where the named statement that it was bound from counts its plans.
+    pub(crate) runs: Option<Arc<PlanRuns>>,
+    /// The statement and the values of an EXECUTE.
+    pub(crate) executed: Option<Box<(Arc<Prepared>, Arc<[Datum]>)>>,
+    earlier_eval: Option<EarlierEval>,
+    /// Savepoints that there were when it was made or started: it goes with a later one that is rolled back to.
+    pub(crate) savepoints: usize,
+    /// It stands for a cursor of SQL while an Execute message reads that.
+    of_cursor: bool,
+    /// When it was made, microseconds since 2000-01-01 UTC; `None` for a plain statement's, which is no cursor.
+    pub(crate) made_us: Option<i64>,
+}
+
+pub(crate) enum State {
+    /// Not run yet.
+    New,
+    /// A plan that has rows to give.
+    Running(Box<Running>),
+    /// A cursor that SQL reads.
+    Cursor(Arc<Mutex<CursorRows>>),
+    /// FETCH from one.
+    Fetch(Box<Fetching>),
+    /// COPY TO a file or an object, about to write.
+    Export(Box<Export>),
+    /// Rows of a utility statement.
+    Rows { rows: VecDeque<Row>, tag: String, eval: Arc<EvalContext> },
+    /// Ended; the tag it gave.
+    Done,
+    /// Ended with an error.
+    Failed,
+}
+
+pub(crate) struct Running {
+    source: Source,
+    eval: Arc<EvalContext>,
+    planned: Arc<PlannedStatement>,
+    /// The tables that a query keeps in use, once it has been suspended or if it may call routines.
+    tables: Option<Arc<[Oid]>>,
+}
+
+impl Running {
+    /// The statement of a query.
+    pub(crate) fn statement(&self) -> Option<&store::Statement> {
+        match &self.source {
+            Source::Execution(execution) => Some(execution.statement()),
+            Source::Finished(_) => None,
+        }
+    }
+
+    /// Prepares a query to stay open while other statements run: its snapshot becomes final, and its tables are in use.
+    fn suspend(&mut self, context: &SessionContext) -> Result<()> {
+        if let Some(statement) = self.statement() {
+            statement.fix_snapshot()?;
+            self.tables
+                .get_or_insert_with(|| context.statement.use_tables(self.planned.tables.iter().map(|(oid, _)| *oid)));
+        }
+        Ok(())
+    }
+
+    /// The row source, and the context for formatting its values.
+    pub(crate) fn into_parts(self) -> (Source, Arc<EvalContext>) {
+        (self.source, self.eval)
+    }
+
+    /// The same as rows that SQL reads; `passed` of them have been given.
+    pub(crate) fn into_cursor(self, passed: u64, keep: Keep) -> State {
+        State::Cursor(Arc::new(Mutex::new(CursorRows::new(self.source, passed, keep, self.eval, self.tables))))
+    }
+}
+
+/// How a fetch ended.
+pub enum Fetched {
+    /// The sink asked for a pause: write out, then fetch on.
+    Paused,
+    /// The row limit was reached and there may be more.
+    Suspended,
+    /// The statement has ended; its command tag.
+    Complete(String),
+    /// There was no statement.
+    Empty,
+    /// COPY FROM STDIN: send data with [`Session::copy_data`].
+    CopyIn {
+        /// Number of columns.
+        columns: usize,
+        /// Binary format.
+        binary: bool,
+    },
+    /// COPY TO STDOUT: take data with [`Session::copy_out`].
+    CopyOut {
+        /// Number of columns.
+        columns: usize,
+        /// Binary format.
+        binary: bool,
+    },
+}
+
+/// Which thread a statement belongs on, by how much it does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchedulingClass {
+    /// Microseconds: point work with small values, its plan at hand, or a statement that touches no rows. Any thread.
+    Point,
+    /// It may block, so nothing else may wait for its thread.
+    Normal,
+    /// It only reads, and so much that transactions are to go first: a thread of low priority.
+    Bulk,
+}
+
+impl SchedulingClass {
+    /// That of work which takes microseconds, or does not.
+    pub fn of(is_quick: bool) -> SchedulingClass {
+        if is_quick { SchedulingClass::Point } else { SchedulingClass::Normal }
+    }
+}
+
+/// Takes result rows.
+pub trait RowSink {
+    /// Whether a statement that turns out to be [`SchedulingClass::Bulk`] pauses before its first row, so that it can go on elsewhere.
+    fn pauses_before_bulk(&self) -> bool {
+        false
+    }
+
+    /// One row of `columns`, to be put out in `formats`. False asks for a pause after this row.
+    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool>;
+}
+
+/// Text and values of a statement that may run on a thread that others wait for, bytes.
+const MAX_QUICK_BYTES: usize = 8 << 10;
+
+impl Session {
+    /// Whether values of so many bytes are read in microseconds.
+    pub fn is_quick_to_bind(parameters: &[Option<&[u8]>]) -> bool {
+        parameters.iter().flatten().map(|value| value.len()).sum::<usize>() <= MAX_QUICK_BYTES
+    }
+
+    /// The text of a statement, if binding it begins the transaction and might wait for a lock.
+    pub fn text_of_locking_bind(&self, statement: &str) -> Option<String> {
+        let prepared = self.named_statement(statement).ok()?.prepared;
+        prepared.has_custom_parameters().then(|| prepared.text().to_owned())
+    }
+
+    /// Bind message. `parameters` are the values on the wire, decoded by the statement's types.
+    pub fn bind(
+        &mut self,
+        portal: &str,
+        statement: &str,
+        parameter_formats: &[Format],
+        parameters: &[Option<&[u8]>],
+        result_formats: &[Format],
+    ) -> Result<()> {
+        let NamedStatement { prepared, runs, .. } = self.named_statement(statement)?;
+        self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
+        if !portal.is_empty()
+            && (self.portals.contains_key(portal) || self.context.connection.cursors.get(portal).is_some())
+        {
+            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));
+        }
+        let (given, wanted) = (parameters.len(), prepared.parameters.len());
+        if parameter_formats.len() > 1 && parameter_formats.len() != given {
+            return Err(SqlError::new(
+                SqlState::PROTOCOL_VIOLATION,
+                format!("bind message has {} parameter formats but {given} parameters", parameter_formats.len()),
+            ));
+        }
+        if given != wanted {
+            return Err(SqlError::new(
+                SqlState::PROTOCOL_VIOLATION,
+                format!(
+                    "bind message supplies {given} parameters, but prepared statement \"{statement}\" requires {wanted}"
+                ),
+            ));
+        }
+        let columns = prepared.columns.as_ref().map_or(0, |columns| columns.len());
+        if result_formats.len() > 1 && result_formats.len() != columns {
+            return Err(SqlError::new(
+                SqlState::PROTOCOL_VIOLATION,
+                format!("bind message has {} result formats but query has {columns} columns", result_formats.len()),
+            ));
+        }
+        let (values, earlier_eval): (Arc<[Datum]>, _) = if parameters.is_empty() {
+            (Arc::from([]), None)
+        } else {
+            if prepared.has_custom_parameters() {
+                self.transaction()?;
+            }
+            let settings_changes = self.context.settings().changes();
+            let eval = self.context.eval_context();
+            let decode = |(position, value): (usize, &Option<&[u8]>)| {
+                let Some(bytes) = value else { return Ok(Datum::Null) };
+                let data_type = prepared.parameters[position];
+                match Format::of_column(parameter_formats, position) {
+                    Format::Binary => alluvium_types::binary::decode(bytes, data_type, &eval),
+                    Format::Text => eval.encoding.decode(bytes).and_then(|foreign| match foreign {
+                        Some(text) => alluvium_types::text::parse(&text, data_type, &eval),
+                        None => std::str::from_utf8(bytes)
+                            .map_err(|_| not_utf8())
+                            .and_then(|text| alluvium_types::text::parse(text, data_type, &eval)),
+                    }),
+                }
+                .map_err(|error| with_parameter_context(error, position))
+            };
+            let mut values: Arc<[Datum]> = (0..given).map(|_| Datum::Null).collect();
+            let places = Arc::get_mut(&mut values).expect("it is new");
+            for (place, parameter) in places.iter_mut().zip(parameters.iter().enumerate()) {
+                *place = decode(parameter)?;
+            }
+            prepared.check_domains(&values, &eval)?;
+            (values, Some(EarlierEval { eval, settings_changes }))
+        };
+        // An empty list means text, and needs no allocation here or in Describe.
+        let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
+        let mut bound = self.new_portal(prepared, values, formats);
+        (bound.runs, bound.earlier_eval) = (Some(runs), earlier_eval);
+        self.portals.insert(portal.to_owned(), bound);
+        Ok(())
+    }
+
+    /// Describe of a portal: its columns and their formats.
+    pub fn describe_portal(&self, name: &str) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>> {
+        let describe = |portal: &Portal| portal.columns.clone().map(|columns| (columns, portal.formats.clone()));
+        match self.portals.get(name) {
+            Some(portal) => Ok(describe(portal)),
+            None => self.portal_of_cursor(name).map(|portal| describe(&portal)),
+        }
+    }
+
+    /// A portal through which the protocol reads a cursor of SQL.
+    fn portal_of_cursor(&self, name: &str) -> Result<Portal> {
+        let cursor = self.context.connection.cursors.get(name).ok_or_else(|| missing_portal(name))?;
+        let formats = if cursor.binary { vec![Format::Binary] } else { Vec::new() };
+        let (state, columns) = (State::Cursor(cursor.rows.clone()), Some(cursor.columns.clone()));
+        Ok(Portal { state, columns, of_cursor: true, ..Portal::new(cursor.prepared.clone(), Arc::from([]), formats) })
+    }
+
+    /// Close of a portal; a missing one is no error.
+    pub fn close_portal(&mut self, name: &str) {
+        self.portals.remove(name);
+        self.context.connection.cursors.retain(|cursor| cursor.name != name);
+    }
+
+    /// Whether a portal or cursor has an execution that has begun and not ended.
+    pub fn portal_has_begun(&self, name: &str) -> bool {
+        match self.portals.get(name) {
+            Some(portal) => {
+                matches!(portal.state, State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_))
+            }
+            None => self.context.connection.cursors.get(name).is_some(),
+        }
+    }
+
+    /// The portal's statement, for the log and the activity table.
+    pub fn portal_text(&self, name: &str) -> &str {
+        self.portals.get(name).map_or("", |portal| portal.prepared.text())
+    }
+
+    /// Where the portal's next rows are to be made. What its plan will read is known once it has begun.
+    pub fn scheduling_class(&self, name: &str) -> SchedulingClass {
+        match self.portals.get(name) {
+            Some(portal) if portal.is_bulk => self.bulk_scheduling_class(),
+            Some(portal) => SchedulingClass::of(self.is_quick(portal)),
+            None => SchedulingClass::of(self.context.connection.cursors.get(name).is_none()),
+        }
+    }
+
+    /// Where much is read: behind transactions, unless others may wait for the end of this one.
+    pub fn bulk_scheduling_class(&self) -> SchedulingClass {
+        if self.context.holds_locks() { SchedulingClass::Normal } else { SchedulingClass::Bulk }
+    }
+
+    fn is_quick(&self, portal: &Portal) -> bool {
+        let Some(parsed) = &portal.prepared.parsed else { return true };
+        match (&portal.state, &parsed.ast) {
+            (State::Running(_) | State::Cursor(_) | State::Fetch(_) | State::Export(_), _) => false,
+            (State::Rows { .. } | State::Done | State::Failed, _) => true,
+            (State::New, ast) if is_plannable(ast) => {
+                let bytes = parsed.text.len() + portal.parameters.iter().map(Datum::heap_bytes).sum::<usize>();
+                bytes <= MAX_QUICK_BYTES && self.has_point_plan(portal)
+            }
+            (
+                State::New,
+                Statement::Transaction(
+                    TransactionControl::Commit { .. }
+                    | TransactionControl::Rollback { .. }
+                    | TransactionControl::RollbackTo(_),
+                ),
+            ) => !self.context.is_heavy(),
+            (State::New, ast) => matches!(ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Show(_)),
+        }
+    }
+
+    fn has_point_plan(&self, portal: &Portal) -> bool {
+        if let Some(plan) = &portal.plan {
+            return plan.point;
+        }
+        let Some(catalog) = self.context.catalog_at_hand() else { return false };
+        let Some(plan) = self.context.generic_plan(&portal.prepared, &catalog) else { return false };
+        plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
+    }
+
+    /// Whether the commit or the rollback of the transaction takes microseconds.
+    pub fn commit_is_quick(&self) -> bool {
+        !self.context.is_heavy()
+    }
+
+    /// Execute message: runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
+    /// On an error the caller must call [`Session::statement_failed`].
+    pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
+        self.count_without_commit();
+        // COMMIT takes its portal with it.
+        let prepared = self
+            .portals
+            .get_mut(name)
+            .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take(), portal.suspended_rows));
+        let reads_before = self.context.server.store.page_reads();
+        let begun_us = (self.context.server.clock)();
+        self.context.interrupt.begin_work();
+        let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
+        let Some((prepared, before_us, earlier_reads, suspended_rows)) = prepared else { return Ok(fetched) };
+        if self.context.interrupt.has_run_long() {
+            // The statement may have been taken for point work. Its next executions and its commit are not.
+            prepared.note_long_execution();
+            self.context.note_work(!matches!(self.block, Block::Idle), false);
+        }
+        let mut reads = self.context.server.store.page_reads() - reads_before;
+        if let Some(earlier) = earlier_reads {
+            reads += *earlier;
+        }
+        let spent_us = before_us + (self.context.server.clock)().saturating_sub(begun_us).max(0);
+        if let Fetched::Complete(tag) = &fetched {
+            let space = tag.bytes().rposition(|byte| byte == b' ');
+            let counted = space.and_then(|at| Some((&tag[..at], tag[at + 1..].parse::<u64>().ok()?)));
+            if !prepared.unchecked {
+                let plan = self.portals.get_mut(name).and_then(|portal| portal.started_plan.take());
+                let rows = counted.map_or(0, |(_, rows)| rows);
+                self.count_statement(name, prepared, plan, Call { begun_us, spent_us, rows, reads, ..Call::default() });
+            }
+            // As in PostgreSQL, the tag counts the rows of the last Execute message only.
+            if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {
+                return Ok(Fetched::Complete(format!("{command} {}", rows.saturating_sub(suspended_rows))));
+            }
+        } else if let Some(portal) = self.portals.get_mut(name) {
+            (portal.spent_us, portal.reads) = (spent_us, Some(Box::new(reads)));
+            if matches!(fetched, Fetched::Suspended) {
+                portal.suspended_rows = portal.rows;
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// Adds the name of the schema to an error that knows its OID.
+    pub(crate) fn with_schema_name(&self, error: SqlError) -> SqlError {
+        let fields = error.fields();
+        let (Some(oid), None) = (fields.schema_oid, &fields.schema) else { return error };
+        let Ok(catalog) = self.context.catalog() else { return error };
+        match catalog.schema_name(oid) {
+            Some(name) => error.with_schema(name),
+            None => error,
+        }
+    }
+
+    fn advance(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
+        if !self.portals.contains_key(name) {
+            // An error has ended the portals of its transaction.
+            self.check_not_failed()?;
+            self.portals.insert(name.to_owned(), self.portal_of_cursor(name)?);
+        }
+        let portal = self.portals.get(name).ok_or_else(|| missing_portal(name))?;
+        if portal.of_cursor {
+            let fetched = self.pull(name, limit, sink);
+            if !matches!(fetched, Ok(Fetched::Paused)) {
+                self.portals.remove(name);
+            }
+            return fetched;
+        }
+        let Some(parsed) = &portal.prepared.parsed else { return Ok(Fetched::Empty) };
+        if matches!(portal.state, State::New) {
+            let (prepared, parameters) = (portal.prepared.clone(), portal.parameters.clone());
+            if is_plannable(&parsed_statement(&prepared).ast) {
+                return self.first_fetch(name, &prepared, parameters, limit, sink);
+            } else {
+                let parsed = parsed_statement(&prepared);
+                let ran = match &parsed.ast {
+                    Statement::Execute(execute) => return self.execute_sql(name, execute, parsed, limit, sink),
+                    Statement::Call(_) => self.run_call(&prepared, parsed, parameters),
+                    Statement::Do(code) => {
+                        Nested::in_session(self, parsed)?.run_do(code, &parsed.source).and_then(|()| done("DO"))
+                    }
+                    _ => self.run_utility(parsed, &parameters, &prepared.parameters),
+                };
+                match ran? {
+                    Utility::Fetched(fetched) => {
+                        // COMMIT and ROLLBACK have closed the portal already.
+                        if let Some(portal) = self.portals.get_mut(name) {
+                            portal.state = State::Done;
+                        }
+                        return Ok(fetched);
+                    }
+                    Utility::Running(state) => {
+                        let portal = self.set_started(name, state);
+                        portal.is_bulk = matches!(portal.state, State::Export(_));
+                        if portal.is_bulk && sink.pauses_before_bulk() {
+                            return Ok(Fetched::Paused);
+                        }
+                    }
+                    Utility::Rows { rows, tag } => {
+                        let eval = self.context.eval_context();
+                        self.portals.get_mut(name).expect("still there").state =
+                            State::Rows { rows: rows.into(), tag, eval };
+                    }
+                }
+            }
+        } else {
+            self.check_acceptable(Some(&parsed.ast))?;
+        }
+        self.pull(name, limit, sink).inspect_err(|_| {
+            if let Some(Portal { state: state @ (State::Running(_) | State::Export(_)), .. }) =
+                self.portals.get_mut(name)
+            {
+                *state = State::Failed;
+            }
+        })
+    }
+
+    /// The first fetch of a portal with SQL's EXECUTE.
+    fn execute_sql(
+        &mut self,
+        portal: &str,
+        execute: &Execute,
+        parsed: &ParsedStatement,
+        limit: &mut u64,
+        sink: &mut dyn RowSink,
+    ) -> Result<Fetched> {
+        self.check_acceptable(Some(&parsed.ast))?;
+        let named = self.named_statement(&execute.name.name)?;
+        let values = self.runner()?.execute_values(&named.prepared, execute, parsed)?;
+        let own = self.portals.get_mut(portal).expect("still there");
+        own.runs = Some(named.runs);
+        own.executed = Some(Box::new((named.prepared.clone(), values.clone())));
+        self.first_fetch(portal, &named.prepared, values, limit, sink)
+    }
+
+    /// Starts a portal's plan, and gives its first rows.
+    fn first_fetch(
+        &mut self,
+        name: &str,
+        prepared: &Prepared,
+        parameters: Arc<[Datum]>,
+        limit: &mut u64,
+        sink: &mut dyn RowSink,
+    ) -> Result<Fetched> {
+        let plan = match self.portals.get_mut(name).expect("still there").plan.take() {
+            Some(plan) => plan,
+            None => self.runner()?.locked_plan(prepared, &parameters)?,
+        };
+        if plan.recorded.get().is_none() {
+            let sent = &self.portals.get(name).expect("still there").prepared;
+            record_plan(&self.context, sent, prepared, &plan);
+        }
+        let execution = self.open_portal(name, &plan, parameters)?;
+        let started = self.run_opened(&plan, execution);
+        let fetched = started.and_then(|state| {
+            self.set_started(name, state).is_bulk = plan.bulk;
+            if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
+        });
+        let Some(portal) = self.portals.get_mut(name) else { return fetched };
+        if fetched.is_ok() {
+            portal.started_plan = Some(plan);
+        } else if matches!(portal.state, State::Running(_)) {
+            portal.state = State::Failed;
+        }
+        fetched
+    }
+
+    /// Counts the execution of a portal's plan, whose tables are locked, and begins its statement.
+    fn open_portal(&mut self, name: &str, plan: &CachedPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
+        // The plan for an older snapshot may lack the index that makes the cached one quick.
+        if !plan.point && !plan.reads_ranges {
+            self.context.interrupt.announce_long_work();
+        }
+        let portal = self.portals.get_mut(name).expect("still there");
+        if plan.reads_ranges {
+            portal.prepared.note_range_read();
+        }
+        if let Some(runs) = &portal.runs {
+            runs.note(plan);
+        }
+        let earlier = portal.earlier_eval.take();
+        self.open_plan(plan, parameters, earlier)
+    }
+
+    /// Gives a portal the state that it has started with. Its statement ends with a rollback to any savepoint that there is now.
+    pub(crate) fn set_started(&mut self, name: &str, state: State) -> &mut Portal {
+        let portal = self.portals.get_mut(name).expect("still there");
+        (portal.state, portal.savepoints) = (state, self.block.savepoints());
+        portal
+    }
+
+    pub(crate) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<State> {
+        let plan = self.runner()?.locked_plan(prepared, &parameters)?;
+        let execution = self.open_plan(&plan, parameters, None)?;
+        self.run_opened(&plan, execution)
+    }
+
+    /// Starts a query whose rows SQL reads.
+    pub(crate) fn start_cursor(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>, keep: Keep) -> Result<State> {
+        let State::Running(mut running) = self.start_plan(prepared, parameters)? else {
+            return Err(SqlError::internal("a plan must return rows"));
+        };
+        running.suspend(&self.context)?;
+        Ok(running.into_cursor(0, keep))
+    }
+
+    fn open_plan(
+        &mut self,
+        plan: &CachedPlan,
+        parameters: Arc<[Datum]>,
+        earlier: Option<EarlierEval>,
+    ) -> Result<Execution> {
+        if plan.lists_session {
+            self.list_for_views();
+        }
+        let runner = self.runner()?;
+        runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))
+    }
+
+    fn run_opened(&self, plan: &CachedPlan, execution: Execution) -> Result<State> {
+        let (runner, eval) = (self.block.runner().expect("an execution has a transaction"), execution.eval());
+        let source = runner.run_opened(plan, execution)?;
+        let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
+        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
+    }
+
+    pub(crate) fn pull(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
+        let portal = self.portals.get_mut(name).ok_or_else(|| missing_portal(name))?;
+        let columns = portal.columns.clone();
+        let columns = columns.as_deref().unwrap_or_default();
+        match &mut portal.state {
+            State::New => unreachable!("a new portal has been started"),
+            State::Export(export) => {
+                let tag = export.run()?;
+                portal.state = State::Done;
+                Ok(Fetched::Complete(tag))
+            }
+            State::Done => {
+                // A query that has given its last row gives none.
+                if let Some(tag) = portal.prepared.tag().filter(|_| portal.columns.is_some()) {
+                    return Ok(Fetched::Complete(complete_tag(tag, 0)));
+                }
+                // Running a finished data change again must not repeat it.
+                Err(cannot_run(name))
+            }
+            State::Failed => Err(cannot_run(name)),
+            State::Rows { rows, tag, eval } => {
+                while let Some(row) = rows.pop_front() {
+                    portal.rows += 1;
+                    *limit -= 1;
+                    let more = sink.row(&row, columns, &portal.formats, eval)?;
+                    if *limit == 0 {
+                        return Ok(Fetched::Suspended);
+                    }
+                    if !more {
+                        return Ok(Fetched::Paused);
+                    }
+                }
+                let tag = complete_tag(tag, portal.rows);
+                portal.state = State::Done;
+                Ok(Fetched::Complete(tag))
+            }
+            State::Running(running) => {
+                let mut row = Row::new();
+                while running.source.next(&mut row)? {
+                    portal.rows += 1;
+                    *limit -= 1;
+                    let more = sink.row(&row, columns, &portal.formats, &running.eval)?;
+                    if *limit == 0 {
+                        running.suspend(&self.context)?;
+                        return Ok(Fetched::Suspended);
+                    }
+                    if !more {
+                        return Ok(Fetched::Paused);
+                    }
+                }
+                let affected = running.source.rows_affected().unwrap_or(portal.rows);
+                let tag = complete_tag(tag_of(running.planned.kind), affected);
+                portal.state = State::Done;
+                Ok(Fetched::Complete(tag))
+            }
+            State::Cursor(rows) => {
+                let rows = rows.clone();
+                let mut rows = rows.lock();
+                if rows.has_failed() {
+                    return Err(cannot_run(name));
+                }
+                let given = rows.walk(&mut Walk::Forward(*limit), &mut |row, eval| {
+                    portal.rows += 1;
+                    *limit -= 1;
+                    sink.row(row, columns, &portal.formats, eval)
+                })?;
+                let passed = portal.rows;
+                match given {
+                    _ if *limit == 0 => Ok(Fetched::Suspended),
+                    Walked::Paused => Ok(Fetched::Paused),
+                    Walked::End => Ok(Fetched::Complete(complete_tag("SELECT", passed))),
+                }
+            }
+            State::Fetch(fetching) => {
+                let Fetching { cursor, walk, moves, .. } = &mut **fetching;
+                let (cursor, moves) = (cursor.clone(), *moves);
+                let mut rows = cursor.lock();
+                let walked = rows.walk(walk, &mut |row, eval| {
+                    portal.rows += 1;
+                    if moves {
+                        return Ok(true);
+                    }
+                    *limit -= 1;
+                    Ok(sink.row(row, columns, &portal.formats, eval)? && *limit > 0)
+                })?;
+                let given = portal.rows;
+                if walked == Walked::End {
+                    portal.state = State::Done;
+                }
+                match walked {
+                    Walked::Paused if *limit == 0 => Ok(Fetched::Suspended),
+                    Walked::Paused => Ok(Fetched::Paused),
+                    Walked::End => Ok(Fetched::Complete(complete_tag(if moves { "MOVE" } else { "FETCH" }, given))),
+                }
+            }
+        }
+    }
+
+    /// Makes a portal that runs a plan.
+    pub(crate) fn new_portal(&self, prepared: Arc<Prepared>, parameters: Arc<[Datum]>, formats: Vec<Format>) -> Portal {
+        let made_us = Some((self.context.server.clock)());
+        Portal { made_us, savepoints: self.block.savepoints(), ..Portal::new(prepared, parameters, formats) }
+    }
+
+    /// Drops the portals that cannot go on after a statement has failed in a transaction with so many savepoints.
+    pub(crate) fn end_portals_of_failure(&mut self, savepoints: usize) {
+        self.end_portals_after(savepoints);
+        self.portals.retain(|portal| !portal.is_simple() && !matches!(portal.state, State::Fetch(_)));
+    }
+
+    /// Drops portals made after a savepoint that is rolled back to; `savepoints` were there with it.
+    pub(crate) fn end_portals_after(&mut self, savepoints: usize) {
+        self.portals.retain(|portal| portal.savepoints < savepoints);
+    }
+
+    /// Portals made since a savepoint that is released belong to what was before it.
+    pub(crate) fn release_portals(&mut self, savepoints: usize) {
+        self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(savepoints));
+    }
+}
+
+impl Portal {
+    pub(crate) fn new(prepared: Arc<Prepared>, parameters: Arc<[Datum]>, formats: Vec<Format>) -> Self {
+        let columns = prepared.columns.clone();
+        Self {
+            prepared,
+            parameters,
+            columns,
+            formats,
+            state: State::New,
+            rows: 0,
+            spent_us: 0,
+            reads: None,
+            suspended_rows: 0,
+            is_bulk: false,
+            plan: None,
+            started_plan: None,
+            runs: None,
+            executed: None,
+            earlier_eval: None,
+            savepoints: 0,
+            of_cursor: false,
+            made_us: None,
+        }
+    }
+
+    /// The portal of a plain statement, which no CLOSE names.
+    pub(crate) fn is_simple(&self) -> bool {
+        self.made_us.is_none()
+    }
+}
+
+fn parsed_statement(prepared: &Prepared) -> &ParsedStatement {
+    prepared.parsed.as_ref().expect("an empty query has been answered")
+}
+
+fn complete_tag(tag: &str, rows: u64) -> String {
+    let separator = match tag {
+        "INSERT" => " 0 ",
+        "SELECT" | "UPDATE" | "DELETE" | "MERGE" | "FETCH" | "MOVE" => " ",
+        other => return other.to_owned(),
+    };
+    // `format!` would take 2 % of the instructions of a point query.
+    let mut text = String::with_capacity(32);
+    text.extend([tag, separator]);
+    alluvium_types::text::put_integer(rows.cast_signed(), &mut text);
+    text
+}
+
+fn not_utf8() -> SqlError {
+    SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"")
+}
+
+fn with_parameter_context(error: SqlError, position: usize) -> SqlError {
+    if error.fields().context.is_some() {
+        return error;
+    }
+    error.with_context(format!("unnamed portal parameter ${}", position + 1))
+}

@@ -1,0 +1,180 @@
+//! The prepared statements of the extended query protocol: Parse, Describe and Close.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Ddl, Dml, ParsedStatement, RowSource, Statement, TransactionControl};
+use alluvium_types::DataType;
+
+use super::Session;
+use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
+use crate::plans::kinds::{current_of, is_plannable, plannable, with_filter};
+use crate::plans::prepared::{Described, NamedStatement, Prepared, duplicate_statement, hinted_types};
+use crate::routines::nested::call::procedure_columns;
+use crate::runner::by_sql::name_statement;
+use crate::runner::planning::keep_known;
+
+impl Session {
+    /// Parses and, where the statement has a plan, plans one statement. `hints` are the client's
+    /// parameter types, zero for unspecified ones.
+    pub(crate) fn prepare_parsed(&mut self, parsed: Option<ParsedStatement>, hints: &[u32]) -> Result<Prepared> {
+        let hints = hinted_types(hints, &self.context.eval_context())?;
+        let Some(parsed) = parsed else { return Ok(Prepared::new(None)) };
+        if is_plannable(&parsed.ast) {
+            return self.runner()?.prepare(parsed, &hints);
+        }
+        let mut columns = self.utility_columns(&parsed)?;
+        let parameters = match inner_query(&parsed.ast)? {
+            Some(inner) => {
+                let plan = self.runner()?.make_plan(&parsed.part(inner), &hints)?;
+                // WHERE CURRENT OF.
+                if matches!(parsed.ast, Statement::Dml(_)) {
+                    columns = plan.columns();
+                } else if matches!(parsed.ast, Statement::Call(_)) {
+                    columns = procedure_columns(&*plan.procedure()?);
+                }
+                plan.planned.parameters.clone()
+            }
+            None => hints.iter().map(|hint| hint.unwrap_or(DataType::TEXT)).collect(),
+        };
+        Ok(Prepared { parameters, columns, ..Prepared::new(Some(parsed)) })
+    }
+
+    /// A statement of the plan cache, if preparing it again would give the same.
+    pub(crate) fn known(&mut self, text: &str, types: &[u32], internal: bool) -> Result<Option<Arc<Prepared>>> {
+        if text.len() > MAX_TEXT_BYTES {
+            return Ok(None);
+        }
+        let environment = self.context.environment();
+        let key = KeyRef { text, types, internal, environment: &environment };
+        let Some(prepared) = self.context.server.plans.get(key) else { return Ok(None) };
+        self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
+        if prepared.dependencies.is_some() {
+            // As in planning: the catalog is read in a transaction.
+            self.transaction()?;
+            if !prepared.still_means(&environment, &self.context.catalog()?) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(prepared))
+    }
+
+    /// Parse message for a statement of the plan cache, which needs no parsing and planning. False: use
+    /// [`Session::prepare`].
+    pub fn prepare_known(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<bool> {
+        if self.is_taken(name) || !self.context.is_catalog_at_hand() {
+            return Ok(false);
+        }
+        let Some(prepared) = self.known(text, hints, false)? else { return Ok(false) };
+        self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+        Ok(true)
+    }
+
+    /// Parse message: keeps a statement under a name; the unnamed one (empty) is replaced silently.
+    pub fn prepare(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<()> {
+        if self.is_taken(name) {
+            return Err(duplicate_statement(name));
+        }
+        if name.is_empty() {
+            self.statements.remove("");
+        }
+        if let Some(prepared) = self.known(text, hints, false)? {
+            self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+            return Ok(());
+        }
+        let mut parsed = self.parse_script(text)?;
+        if parsed.len() > 1 {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "cannot insert multiple commands into a prepared statement",
+            ));
+        }
+        let parsed = parsed.pop();
+        self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
+        let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
+        keep_known(&self.context, text, hints, false, &prepared);
+        self.statements.insert(name.to_owned(), name_statement(&self.context, prepared, false));
+        Ok(())
+    }
+
+    /// Whether a statement other than the unnamed one has this name.
+    fn is_taken(&self, name: &str) -> bool {
+        !name.is_empty()
+            && (self.statements.contains_key(name) || self.context.connection.sql_statements.lock().contains_key(name))
+    }
+
+    /// A prepared statement by name; 26000 when there is none.
+    pub fn statement(&self, name: &str) -> Result<Arc<Prepared>> {
+        self.statements
+            .get(name)
+            .map_or_else(|| Ok(self.context.sql_statement(name)?.prepared), |named| Ok(named.prepared.clone()))
+    }
+
+    #[inline]
+    pub(crate) fn named_statement(&self, name: &str) -> Result<NamedStatement> {
+        self.statements.get(name).map_or_else(|| self.context.sql_statement(name), |named| Ok(named.clone()))
+    }
+
+    pub fn describe_statement(&mut self, name: &str) -> Result<Described> {
+        self.statement(name).map(|prepared| prepared.describe())
+    }
+
+    /// Close of a statement; a missing one is no error.
+    pub fn close_statement(&mut self, name: &str) {
+        if self.statements.remove(name).is_none() {
+            self.context.connection.sql_statements.lock().remove(name);
+        }
+    }
+
+    /// DEALLOCATE ALL.
+    pub(crate) fn close_statements(&mut self) {
+        self.statements.clear();
+        self.context.connection.sql_statements.lock().clear();
+    }
+
+    /// 25P02 in a failed block, unless the statement ends it.
+    pub(crate) fn check_acceptable(&self, statement: Option<&Statement>) -> Result<()> {
+        use TransactionControl::{Commit, Rollback, RollbackTo};
+        match statement {
+            None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
+            Some(Statement::Unsupported(found))
+                if found.feature == alluvium_syntax::ast::Unsupported::PREPARE_TRANSACTION =>
+            {
+                Ok(())
+            }
+            Some(_) => self.check_not_failed(),
+        }
+    }
+
+    /// Parses a query string.
+    pub fn parse_script(&self, text: &str) -> Result<Vec<ParsedStatement>> {
+        alluvium_syntax::parse(text)
+    }
+}
+
+/// The query or data change inside a utility statement, whose parameters are the statement's. An UPDATE or DELETE WHERE CURRENT OF
+/// has those of the same without WHERE.
+fn inner_query(statement: &Statement) -> Result<Option<Dml>> {
+    Ok(match statement {
+        Statement::Explain(explain) => match &explain.statement {
+            inner @ Statement::Dml(_) => plannable(inner).cloned(),
+            inner => inner_query(inner)?,
+        },
+        Statement::Declare(declare) => Some(Dml::Query(declare.query.clone())),
+        Statement::Call(call) => Some(alluvium_planner::binder::procedure_query(call)),
+        Statement::Dml(dml) if current_of(dml).is_some() => Some(with_filter(dml, None)),
+        // Without parameters, the query is planned only when the statement runs.
+        Statement::Ddl(ddl)
+            if let Ddl::CreateTableAs(create) = &**ddl
+                && let RowSource::Query(query) = &create.source
+                && alluvium_syntax::has_parameters(query)? =>
+        {
+            if create.materialized {
+                let message = "materialized views may not be defined using bound parameters";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            Some(Dml::Query(query.clone()))
+        }
+        _ => None,
+    })
+}

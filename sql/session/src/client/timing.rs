@@ -1,0 +1,131 @@
+//! The measurement of a client's statement, together with its commit, for `pg_stat_statements` and the history of plans.
+
+use std::sync::Arc;
+
+use alluvium_settings::TrackedStatements;
+use alluvium_types::Datum;
+
+use super::Session;
+use crate::context::SessionContext;
+use crate::context::service::EarlyExecution;
+use crate::monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
+use crate::monitoring::statement_statistics::Call;
+use crate::plans::prepared::{CachedPlan, Prepared};
+
+/// A client's statement that has ended, and is counted together with the commit that follows it.
+pub(crate) struct Uncommitted {
+    prepared: Arc<Prepared>,
+    plan: Option<Arc<CachedPlan>>,
+    call: Call,
+    execution: Option<Execution>,
+    /// The beginning of the commit, or of the wait for its durability.
+    committing_since_us: Option<i64>,
+}
+
+impl Session {
+    /// Counts a client's statement that has ended. One that a commit may follow is kept until [`Session::count_commit`].
+    #[inline]
+    pub(crate) fn count_statement(
+        &mut self,
+        portal: &str,
+        prepared: Arc<Prepared>,
+        plan: Option<Arc<CachedPlan>>,
+        call: Call,
+    ) {
+        let context = &self.context;
+        if context.settings().typed().tracked_statements == TrackedStatements::None {
+            return;
+        }
+        let call = Call { role: context.role(), database: context.database, ..call };
+        let has_committed = self.commit_lsn.is_some();
+        if has_committed || self.has_implicit_transaction() && context.may_have_written() {
+            let committing_since_us = has_committed.then(|| (context.server.clock)());
+            let execution = self.execution_of(portal);
+            self.uncommitted = Some(Uncommitted { prepared, plan, call, execution, committing_since_us });
+        } else if count_execution(context, &prepared, plan.as_deref(), &call) {
+            self.report_early(&prepared, self.execution_of(portal), &call);
+        }
+    }
+
+    /// Notes that an implicit transaction begins to commit. The client's time before its Sync message does not count.
+    #[inline]
+    pub(crate) fn begin_timing_commit(&mut self) {
+        if let Some(uncommitted) = &mut self.uncommitted {
+            uncommitted.committing_since_us.get_or_insert_with(|| (self.context.server.clock)());
+        }
+    }
+
+    /// Counts the last statement with the time of its commit, if it has committed. To be called when that is durable.
+    #[inline]
+    pub fn count_commit(&mut self) {
+        if let Some(Uncommitted { call, committing_since_us: Some(since_us), .. }) = &mut self.uncommitted {
+            call.spent_us += (self.context.server.clock)().saturating_sub(*since_us).max(0);
+            self.count_without_commit();
+        }
+    }
+
+    /// Counts the statement that has been kept, because another one follows it or its transaction has failed.
+    #[inline]
+    pub(crate) fn count_without_commit(&mut self) {
+        if self.uncommitted.is_some()
+            && let Some(Uncommitted { prepared, plan, call, execution, .. }) = self.uncommitted.take()
+            && count_execution(&self.context, &prepared, plan.as_deref(), &call)
+        {
+            self.report_early(&prepared, execution, &call);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn execution_of(&self, portal: &str) -> Option<Execution> {
+        let portal = self.portals.get(portal)?;
+        Some(match portal.executed.as_deref() {
+            Some((prepared, values)) => (Some(prepared.clone()), values.clone()),
+            None => (None, portal.parameters.clone()),
+        })
+    }
+
+    /// Shows one of the first executions of a statement to the services.
+    #[cold]
+    fn report_early(&self, counted: &Prepared, execution: Option<Execution>, call: &Call) {
+        // COMMIT and ROLLBACK have closed their portals.
+        let Some((executed, values)) = execution else { return };
+        let execution = EarlyExecution {
+            prepared: executed.as_deref().unwrap_or(counted),
+            is_execute: executed.is_some(),
+            values: &values,
+            statement_id: counted.shaped().id,
+            role: call.role,
+            spent_us: call.spent_us,
+        };
+        self.context.server.services.iter().for_each(|service| service.observe_execution(&self.context, &execution));
+    }
+}
+
+/// Returns whether the execution is one of the first, which the services are shown.
+#[inline]
+fn count_execution(context: &SessionContext, prepared: &Prepared, plan: Option<&CachedPlan>, call: &Call) -> bool {
+    let plan = plan.and_then(|plan| plan.recorded.get());
+    context.server.statements.add(context.activity.process, prepared.shaped(), plan, call)
+}
+
+/// Enters a plan of `planned` before its first execution. `sent` is the client's statement: the same, or an EXECUTE of it.
+#[cold]
+pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Prepared, planned: &Prepared, plan: &CachedPlan) {
+    if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
+        return;
+    }
+    let (history, tree, sent) = (&context.server.statements.plans, &*plan.planned.plan, sent.shaped());
+    let key = (context.role(), context.database, sent.id);
+    let id = alluvium_planner::fingerprint(tree, planned.shaped().id.cast_unsigned()).cast_signed();
+    let text = history.text_of(key, id).unwrap_or_else(|| {
+        let text = alluvium_planner::outline(tree, &context.eval_context());
+        Arc::new(text.map_or_else(|| TOO_LARGE.to_owned(), clipped))
+    });
+    let (catalog_version, now_us) = (context.server.store.catalog_version(), (context.server.clock)());
+    let uses = Uses { first_us: now_us, last_us: now_us, ..Uses::default() };
+    history.add(key, &sent.text, (id, catalog_version, Some(text.clone())), uses);
+    plan.recorded.get_or_init(|| RecordedPlan { id, catalog_version, text });
+}
+
+/// The statement that a portal has run if that is an EXECUTE, and the values.
+type Execution = (Option<Arc<Prepared>>, Arc<[Datum]>);

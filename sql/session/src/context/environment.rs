@@ -1,0 +1,104 @@
+//! The environment in which a session plans: its role, its search path and the settings that the planner reads.
+
+use std::sync::Arc;
+
+use alluvium_catalog::{Catalog, Oid};
+
+use super::SessionContext;
+use crate::plans::dependencies::PlanEnvironment;
+use crate::plans::prepared::{CachedPlan, Prepared};
+
+/// A plan environment, and the inputs that it was computed from.
+pub(super) struct KnownEnvironment {
+    /// Changes to the settings by then.
+    changes: u64,
+    /// Whether the session had temporary objects.
+    has_temporary: bool,
+    /// The catalog that has the role's rights; none if the role was a superuser and no catalog was at hand. Only its identity
+    /// counts: an idle session must not keep dropped definitions in memory.
+    rights: Option<std::sync::Weak<Catalog>>,
+    /// The version of the committed catalog in which the role is known to be a superuser.
+    superuser_at: Option<u64>,
+    now: Arc<PlanEnvironment>,
+}
+
+impl KnownEnvironment {
+    /// An environment that is computed anew at its first use.
+    pub fn outdated(database: Oid) -> Self {
+        let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
+        Self { changes: u64::MAX, has_temporary: false, rights: None, superuser_at: None, now }
+    }
+}
+
+impl SessionContext {
+    /// The session state that planning reads, besides the catalog. The same `Arc` comes back as long as it is the same.
+    pub(crate) fn environment(&self) -> Arc<PlanEnvironment> {
+        let (changes, was_superuser) = {
+            let frame_role = self.statement.frames.role().map(|frame| frame.role);
+            let settings = self.settings();
+            (settings.changes(), frame_role.unwrap_or(settings.typed().role).superuser)
+        };
+        let has_temporary = self.connection.temporary.is_used();
+        // A superuser may look into every schema, until a change of the catalog takes the attribute away.
+        let version = (was_superuser && !self.has_changed_catalog()).then(|| self.server.store.catalog_version());
+        if version.is_some()
+            && let known = self.caches.environment.lock()
+            && (known.changes, known.has_temporary, known.superuser_at) == (changes, has_temporary, version)
+        {
+            return known.now.clone();
+        }
+        let at_hand = self.catalog_at_hand();
+        let superuser_at =
+            version.filter(|_| at_hand.as_ref().is_some_and(|catalog| catalog.is_superuser(self.role())));
+        let mut known = self.caches.environment.lock();
+        known.superuser_at = superuser_at;
+        // While the newest catalog has not been read yet, the rights known so far count: planning reads the catalog first.
+        let has_same_rights = match (&at_hand, &known.rights) {
+            (Some(now), known) => known.as_ref().is_some_and(|known| known.as_ptr() == Arc::as_ptr(now)),
+            (None, known) => known.is_some() || was_superuser,
+        };
+        if !has_same_rights || (known.changes, known.has_temporary) != (changes, has_temporary) {
+            let rights = at_hand.or_else(|| if was_superuser { None } else { self.catalog().ok() });
+            let settings = self.settings().read_by_planning();
+            let search_path = self.effective_search_path(rights.as_deref());
+            let now = PlanEnvironment {
+                database: self.database,
+                role: self.role(),
+                search_path,
+                settings,
+                transition_tables: self.statement.frames.transition_names(),
+            };
+            if *known.now != now {
+                known.now = Arc::new(now);
+            }
+            (known.changes, known.has_temporary, known.rights) =
+                (changes, has_temporary, rights.as_ref().map(Arc::downgrade));
+        }
+        known.now.clone()
+    }
+
+    /// [`SessionContext::environment`] for a caller that has just taken the catalog, which saves looking it up.
+    pub(crate) fn environment_in(&self, catalog: &Catalog) -> Arc<PlanEnvironment> {
+        let changes = self.settings().changes();
+        let has_temporary = self.connection.temporary.is_used();
+        let known = self.caches.environment.lock();
+        if (known.changes, known.has_temporary) == (changes, has_temporary)
+            && known.rights.as_ref().is_some_and(|rights| std::ptr::eq(rights.as_ptr(), catalog))
+        {
+            return known.now.clone();
+        }
+        drop(known);
+        self.environment()
+    }
+
+    /// Has the plan environment computed anew when it is next needed.
+    pub(crate) fn forget_environment(&self) {
+        self.caches.environment.lock().changes = u64::MAX;
+    }
+
+    /// The generic plan of a statement, if there is one that holds for this session and its current catalog.
+    pub(crate) fn generic_plan(&self, prepared: &Prepared, catalog: &Arc<Catalog>) -> Option<Arc<CachedPlan>> {
+        let environment = self.environment_in(catalog);
+        self.caches.validated_plans.lock().find(prepared, environment, catalog)
+    }
+}

@@ -1,0 +1,131 @@
+//! The branch's history in SQL: `alluvium.as_of` and `pg_create_restore_point`.
+//!
+//! A transaction enters the past before its first statement. It is read-only and REPEATABLE READ from then on, and has the catalog
+//! of that time with today's rights ([`PastCatalog`]). Its plans are valid for that one catalog, and use no columnar copies.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Transaction, snapshot_reader};
+use alluvium_catalog::{Catalog, PastCatalog, READ_HISTORY_OID};
+use alluvium_settings::{AS_OF, Settings};
+use alluvium_storage::Lsn;
+use alluvium_types::datetime::{DateStyle, format_timestamp};
+use alluvium_types::{DataType, Datum};
+use parking_lot::Mutex;
+
+use super::SessionContext;
+
+/// The state of the database at one value of the setting. A session keeps the last one, so that all its transactions read the same.
+pub(crate) struct Past {
+    text: Arc<str>,
+    lsn: Lsn,
+    catalog: Arc<PastCatalog>,
+}
+
+/// A session's use of the past.
+pub(crate) struct PastState {
+    /// Whether `alluvium.as_of` has ever had a value.
+    is_used: AtomicBool,
+    known: Mutex<Option<Arc<Past>>>,
+}
+
+impl PastState {
+    pub fn new(settings: &Settings) -> Self {
+        Self { is_used: AtomicBool::new(settings.typed().as_of.is_some()), known: Mutex::default() }
+    }
+}
+
+fn changed_too_late() -> SqlError {
+    SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{AS_OF} must be set before any query of a transaction"))
+}
+
+impl SessionContext {
+    /// Whether the setting has ever had a value in this session. Other sessions pay one load for it.
+    #[inline]
+    pub(crate) fn uses_past(&self) -> bool {
+        self.connection.past.is_used.load(Ordering::Relaxed)
+    }
+
+    /// Checks a new value, and returns it as an absolute time that no other setting affects.
+    pub(crate) fn check_as_of(&self, value: &str) -> Result<String> {
+        self.require_read_history()?;
+        let mut text = String::new();
+        format_timestamp(self.parse_as_of(value)?, DateStyle::default(), &mut text);
+        text.push_str("+00");
+        self.past(&Arc::from(text.as_str()))?;
+        self.connection.past.is_used.store(true, Ordering::Relaxed);
+        Ok(text)
+    }
+
+    fn require_read_history(&self) -> Result<()> {
+        if self.server.catalogs.committed(self.database)?.acts_as(self.role(), READ_HISTORY_OID) {
+            return Ok(());
+        }
+        let message = format!("must be superuser or have privileges of pg_read_history to use {AS_OF}");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+    }
+
+    /// Microseconds since 2000-01-01 UTC. 22023 for a time in the future, whose state is not known yet.
+    fn parse_as_of(&self, value: &str) -> Result<i64> {
+        let context = self.own.upgrade().ok_or_else(|| SqlError::internal("the session has ended"))?.eval_context();
+        match alluvium_types::text::parse(value, DataType::TIMESTAMPTZ, &context)? {
+            Datum::Timestamptz(time_us) if time_us <= (self.server.clock)() => Ok(time_us),
+            _ => {
+                Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("{AS_OF} is in the future: \"{value}\"")))
+            }
+        }
+    }
+
+    fn past(&self, text: &Arc<str>) -> Result<Arc<Past>> {
+        if let Some(known) = self.connection.past.known.lock().clone().filter(|known| known.text == *text) {
+            return Ok(known);
+        }
+        let (store, lsn) = (&*self.server.store, self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?);
+        // A replica may not have come so far.
+        store.block_until_durable(lsn)?;
+        let reader = snapshot_reader(store, lsn)?;
+        let then = Catalog::load(&reader, store, self.database)?;
+        if then.database(self.database).is_none() {
+            let message = format!("database \"{}\" did not exist at {text}", self.activity.database);
+            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+        }
+        let past = Arc::new(Past { text: text.clone(), lsn, catalog: Arc::new(PastCatalog::new(then)) });
+        *self.connection.past.known.lock() = Some(past.clone());
+        Ok(past)
+    }
+
+    /// 25001 if the setting has changed since the transaction's first statement.
+    pub(crate) fn require_same_time(&self, transaction: &dyn Transaction) -> Result<()> {
+        let wanted = self.settings().typed().as_of.clone();
+        let entered = self.transaction.lock().as_ref().and_then(|state| state.as_of.clone());
+        let entered = entered.filter(|_| transaction.reads_history());
+        if wanted == entered { Ok(()) } else { Err(changed_too_late()) }
+    }
+
+    /// `pg_create_restore_point`.
+    pub(crate) fn create_restore_point(&self, name: &str) -> Result<Datum> {
+        self.catalog()?.require_built_in_call(self.role(), "pg_create_restore_point", 1)?;
+        // The point must hold the asynchronous commits before it.
+        self.server.store.block_until_durable(self.server.store.visible_lsn())?;
+        Ok(Datum::PgLsn(self.server.history("pg_create_restore_point")?.create_restore_point(name)?.0))
+    }
+
+    /// The state of the database at a value of the setting. 42501 unless the current role may read the past.
+    pub(crate) fn usable_past(&self, text: &Arc<str>) -> Result<Arc<Past>> {
+        self.require_read_history()?;
+        let past = self.past(text)?;
+        // A transaction must not be pinned to a catalog that it cannot use.
+        past.catalog.with_rights_of(&*self.server.catalogs.committed(self.database)?)?;
+        Ok(past)
+    }
+
+    /// Makes the running transaction read that state. It must not have run a statement.
+    pub(crate) fn enter_past(&self, transaction: &dyn Transaction, past: &Past) -> Result<()> {
+        transaction.read_history(past.lsn)?;
+        self.connection.changes.lock().pin_past(past.catalog.clone());
+        self.running().as_of = Some(past.text.clone());
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! [`Host`]: the resources that the program gives to a server. A server in a test has none of them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_storage::Lsn;
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::spill::FreeBytes;
+use alluvium_types::functions::system::access::RuleEntry;
+use alluvium_types::functions::system::ingest::StoreEntry;
+
+use crate::features::audit::AuditLog;
+
+/// The resources of the program. The `with_…` methods of the server set them.
+pub(crate) struct Host {
+    /// Reads the free space of the temporary directory.
+    pub free_bytes: FreeBytes,
+    pub history: Option<Arc<dyn History>>,
+    pub stores: Option<Arc<dyn NamedStores>>,
+    /// The directory in which COPY TO may write files.
+    pub export_directory: Option<PathBuf>,
+    pub access_file: Option<Arc<dyn AccessFile>>,
+    pub audit_log: Option<Arc<dyn AuditLog>>,
+}
+
+impl Default for Host {
+    fn default() -> Self {
+        Self {
+            free_bytes: |_| None,
+            history: None,
+            stores: None,
+            export_directory: None,
+            access_file: None,
+            audit_log: None,
+        }
+    }
+}
+
+/// The history of the branch that a server serves. Calls may block, and end when the thread's statement is interrupted.
+pub trait History: Send + Sync {
+    /// The LSN of the last commit at or before a time, in microseconds since 2000-01-01 UTC. 72000 if it is no longer kept.
+    fn lsn_at(&self, time_us: i64) -> Result<Lsn>;
+
+    /// Names the end of the durable log, and returns it. 42710 if the name is taken.
+    fn create_restore_point(&self, name: &str) -> Result<Lsn>;
+}
+
+/// The named stores of the cluster. No credentials pass through this interface.
+pub trait NamedStores: Send + Sync {
+    /// All stores, by name.
+    fn list(&self) -> Result<Vec<StoreEntry>>;
+    /// The store of a name, and its objects. 42704 if it has been removed.
+    fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>>;
+}
+
+/// The file with the rules by which a listener admits clients.
+pub trait AccessFile: Send + Sync {
+    /// Its lines as they are now, which need not be the rules in force. Fails if it cannot be read.
+    fn entries(&self) -> Result<Vec<RuleEntry>>;
+
+    /// Puts its rules in force. After an error the earlier ones stay.
+    fn reload(&self) -> Result<()>;
+}

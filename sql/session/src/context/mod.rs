@@ -1,0 +1,305 @@
+//! [`SessionContext`]: the state of a session that its statements, functions and system views share. It is divided by lifetime.
+//!
+//! | part | lasts |
+//! |---|---|
+//! | [`Server`] | as long as the compute |
+//! | [`ConnectionState`], [`Caches`] | from the login to the end of the session |
+//! | [`TransactionState`] | from BEGIN to COMMIT or ROLLBACK |
+//! | [`StatementState`] | while a statement runs |
+//!
+//! [`lifecycle`] has all transitions. Nothing in this module plans or runs a statement, and no other module has methods of the context.
+
+mod answers;
+mod auto_traits;
+pub(crate) mod connection;
+mod environment;
+pub(crate) mod frames;
+mod history;
+pub(crate) mod host;
+pub(crate) mod identity;
+pub(crate) mod lifecycle;
+mod nonconforming;
+mod recovery;
+pub(crate) mod server;
+pub(crate) mod service;
+mod statement;
+mod transaction;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::{Interrupt, Login};
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_settings::{SettingRole, Settings};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_syntax::StatementText;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+use parking_lot::{Mutex, MutexGuard};
+
+use self::connection::{Caches, ConnectionState};
+use self::server::Server;
+use self::service::SessionExtension;
+use self::statement::StatementState;
+use self::transaction::TransactionState;
+use crate::monitoring::activity::{ActivityState, SessionActivity};
+use crate::monitoring::usage::SessionUsage;
+use crate::plans::prepared::NamedStatement;
+
+/// Shared by everything that runs for a session.
+pub struct SessionContext {
+    /// The compute's shared state.
+    pub server: Arc<Server>,
+    /// Cancel and timeouts.
+    pub interrupt: Arc<Interrupt>,
+    /// The session as others see it.
+    pub activity: Arc<SessionActivity>,
+    /// The role that connected.
+    pub login_role: SettingRole,
+    /// OID of the database.
+    pub database: Oid,
+    /// The bits that make the OID of a relation the key of its lock: see [`alluvium_catalog::Database::lock_space`].
+    pub lock_space: u64,
+    /// The state that outlasts transactions.
+    pub connection: ConnectionState,
+    pub(crate) caches: Caches,
+    /// The state of the running transaction; `None` between transactions.
+    transaction: Mutex<Option<TransactionState>>,
+    pub(crate) statement: StatementState,
+    /// This context, for methods that need an [`EvalContext`] and have only a reference.
+    pub(crate) own: Weak<SessionContext>,
+}
+
+/// The evaluation context in which Bind has read the parameters.
+pub(crate) struct EarlierEval {
+    pub eval: Arc<EvalContext>,
+    /// Changes to the settings by then.
+    pub settings_changes: u64,
+}
+
+impl SessionContext {
+    pub(crate) fn new(
+        server: Arc<Server>,
+        settings: Settings,
+        activity: Arc<SessionActivity>,
+        login_role: SettingRole,
+        database: &alluvium_catalog::Database,
+        is_client: bool,
+        own: Weak<SessionContext>,
+    ) -> Self {
+        Self {
+            connection: ConnectionState::new(&server, &activity, settings, is_client),
+            caches: Caches::new(database.oid),
+            transaction: Mutex::default(),
+            statement: StatementState::default(),
+            interrupt: activity.interrupt.clone(),
+            database: database.oid,
+            lock_space: database.lock_space(),
+            server,
+            activity,
+            login_role,
+            own,
+        }
+    }
+
+    /// Locks the settings. A caller that changes them calls [`SessionContext::settings_changed`] afterwards.
+    #[inline]
+    pub fn settings(&self) -> MutexGuard<'_, Settings> {
+        self.connection.settings.lock()
+    }
+
+    /// A service's state in this session, which is made at the first call.
+    pub fn extension<E: SessionExtension + Default>(&self) -> Arc<E> {
+        self.connection.extensions.get_or_create()
+    }
+
+    /// Marks the session as one that replays recorded statements. A superuser then runs no query from a text, and no routine of an ordinary role.
+    pub fn begin_replay(&self) {
+        self.connection.is_replay.store(true, Ordering::Relaxed);
+    }
+
+    /// The counters of tables, indexes and databases as this session sees them.
+    pub(crate) fn usage(&self) -> SessionUsage<'_> {
+        let server = &self.server;
+        SessionUsage {
+            statistics: &server.usage,
+            catalogs: &server.catalogs,
+            sessions: &server.activity,
+            source: &self.connection.usage,
+            activity: &self.activity,
+        }
+    }
+
+    /// `work_mem` in bytes, and the session's temporary files with the bound that `temp_file_limit` now gives them.
+    pub fn work_space(&self) -> (usize, Arc<SpillSpace>) {
+        let settings = self.settings();
+        let typed = settings.typed();
+        let limited =
+            typed.temp_file_limit_bytes.map(|limit_bytes| self.connection.spill_space.with_limit(limit_bytes));
+        (typed.work_mem_bytes, limited.unwrap_or_else(|| Arc::clone(&self.connection.spill_space)))
+    }
+
+    /// The catalog as the running transaction sees it.
+    pub fn catalog(&self) -> Result<Arc<Catalog>> {
+        self.statement.note_read(|reads| reads.catalog = true);
+        let catalog = self.server.catalogs.catalog(self.database, &mut self.connection.changes.lock())?;
+        self.require_database(&catalog)?;
+        Ok(catalog)
+    }
+
+    /// Milliseconds until the current transaction has lasted `limit_ms`, and at least 1. One that has not begun has them all.
+    pub fn transaction_time_left_ms(&self, limit_ms: u64) -> u64 {
+        let started_us = self.activity.now.lock().transaction_started_us;
+        let elapsed_ms = started_us.map_or(0, |started_us| ((self.server.clock)() - started_us).max(0) as u64 / 1000);
+        limit_ms.saturating_sub(elapsed_ms).max(1)
+    }
+
+    /// Tells what others look at of the settings, which were possibly changed.
+    pub fn settings_changed(&self) {
+        let settings = self.settings();
+        self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
+        self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);
+        let mut now = self.activity.now.lock();
+        if *now.application_name != *settings.raw("application_name") {
+            now.application_name = Arc::from(settings.raw("application_name"));
+        }
+    }
+
+    /// Whether the running transaction has changed the catalog.
+    pub fn has_changed_catalog(&self) -> bool {
+        !self.connection.changes.lock().is_empty()
+    }
+
+    /// Whether the newest catalog has been read.
+    pub(crate) fn is_catalog_at_hand(&self) -> bool {
+        let version = self.server.store.catalog_version();
+        if self.caches.catalog_read_at.load(Ordering::Relaxed) == version {
+            return true;
+        }
+        let at_hand = self.server.catalogs.version_at_hand(self.database);
+        if at_hand >= Some(version) {
+            self.caches.catalog_read_at.store(version, Ordering::Relaxed);
+        }
+        at_hand.is_some()
+    }
+
+    /// The catalog, unless it must be read first.
+    pub(crate) fn catalog_at_hand(&self) -> Option<Arc<Catalog>> {
+        self.is_catalog_at_hand().then(|| self.catalog().ok()).flatten()
+    }
+
+    /// Runs a routine. Settings that it changes apply to the rest of the calling statement.
+    pub(crate) fn with_formats_followed<T>(&self, caller: &EvalContext, run: impl FnOnce() -> T) -> T {
+        let before = self.settings().changes();
+        let result = run();
+        let settings = self.settings();
+        if settings.changes() != before {
+            caller.formats.change(formats_of(settings.typed()));
+        }
+        result
+    }
+
+    /// [`SessionContext::eval_context`], made of an earlier one if that is unused and the settings are the same.
+    pub(crate) fn renew_eval_context(self: &Arc<Self>, earlier: Option<EarlierEval>) -> Arc<EvalContext> {
+        let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
+        let has_same_settings = self.settings().changes() == settings_changes;
+        let Some(unused) = Arc::get_mut(&mut eval).filter(|_| has_same_settings) else { return self.eval_context() };
+        (unused.transaction_timestamp_us, unused.statement_timestamp_us) = self.timestamps_us();
+        unused.known_catalog.take();
+        eval
+    }
+
+    /// The evaluation context for a statement that starts now.
+    pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
+        let (started, now) = self.timestamps_us();
+        let settings = self.settings();
+        let typed = settings.typed();
+        Arc::new(EvalContext {
+            transaction_timestamp_us: started,
+            statement_timestamp_us: now,
+            clock: self.server.clock.clone(),
+            formats: formats_of(typed).into(),
+            encoding: typed.client_encoding,
+            known_catalog: OnceLock::new(),
+            statement: None,
+            session: self.clone(),
+        })
+    }
+
+    /// Notes what the session does, for `pg_stat_activity`.
+    pub fn begin_activity(&self, query: &str) {
+        /// As much of a statement as `pg_stat_activity` shows, bytes.
+        const SHOWN_BYTES: usize = 1024;
+        let shown = &query[..query.floor_char_boundary(SHOWN_BYTES)];
+        if let Some(state) = &mut *self.transaction.lock() {
+            state.is_first_message = false;
+        }
+        let is_nonconforming = self.has_nonconforming_escapes(shown);
+        let mut now = self.activity.now.lock();
+        now.state = ActivityState::Active;
+        now.query_started_us = (self.server.clock)();
+        if is_nonconforming {
+            now.query = StatementText::nonconforming(shown);
+        } else if !now.query.is(shown) {
+            now.query = StatementText::new(shown);
+        }
+    }
+
+    /// Tells the store the session's [`Login`], before a serializable transaction takes its snapshot.
+    #[cold]
+    pub(crate) fn identify_transaction(&self) {
+        let role = &self.login_role;
+        self.interrupt.set_login(Login { database: self.database, role: role.oid, is_superuser: role.superuser });
+    }
+
+    /// SHOW; of all settings for `None`. `is_idle`: no transaction is running.
+    pub(crate) fn show(&self, name: Option<&str>, is_idle: bool) -> Result<Vec<Row>> {
+        let settings = self.settings();
+        let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
+            // Outside a transaction they are those of the next one.
+            let name = match name.as_str() {
+                "transaction_isolation" if is_idle => "default_transaction_isolation",
+                "transaction_read_only" if is_idle && !self.server.store.is_standby() => {
+                    "default_transaction_read_only"
+                }
+                "transaction_deferrable" if is_idle => "default_transaction_deferrable",
+                name => name,
+            };
+            vec![vec![Datum::text(settings.show(name)?)]]
+        } else {
+            settings
+                .all()
+                .map(|(definition, value)| {
+                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
+                })
+                .collect()
+        };
+        Ok(rows)
+    }
+
+    /// A statement that PREPARE has made; 26000 when there is none.
+    pub(crate) fn sql_statement(&self, name: &str) -> Result<NamedStatement> {
+        self.connection.sql_statements.lock().get(name).cloned().ok_or_else(|| {
+            let message = match name {
+                "" => "unnamed prepared statement does not exist".to_owned(),
+                name => format!("prepared statement \"{name}\" does not exist"),
+            };
+            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
+        })
+    }
+}
+
+/// The settings that the text of values depends on.
+pub(crate) fn formats_of(typed: &alluvium_settings::Typed) -> alluvium_types::functions::Formats {
+    alluvium_types::functions::Formats {
+        time_zone: typed.time_zone.clone(),
+        date_order: typed.date_order,
+        date_format: typed.date_format,
+        interval_style: typed.interval_style,
+        extra_float_digits: typed.extra_float_digits,
+        escapes_bytea: typed.escapes_bytea,
+        xml_binary_is_hex: typed.xml_binary_is_hex,
+        xml_is_document: typed.xml_is_document,
+    }
+}

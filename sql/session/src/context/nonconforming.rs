@@ -1,0 +1,49 @@
+//! The setting `standard_conforming_strings = off`.
+
+use std::borrow::Cow;
+
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_types::Datum;
+
+use super::SessionContext;
+use crate::format::Severity;
+
+impl SessionContext {
+    /// A text of the session as the parser must get it: with `E'…'` where the setting makes a backslash an escape.
+    #[inline]
+    pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        match text.contains('\\').then(|| self.converted(text)).flatten() {
+            Some(converted) => Cow::Owned(converted),
+            None => Cow::Borrowed(text),
+        }
+    }
+
+    /// Whether the setting may make a backslash in a text of the session an escape.
+    #[inline]
+    pub(crate) fn has_nonconforming_escapes(&self, text: &str) -> bool {
+        text.contains('\\') && self.settings().raw("standard_conforming_strings") == "off"
+    }
+
+    /// The result of `pg_get_viewdef` or the like, as the session will read it. A dump has the setting of the session that wrote it.
+    pub(crate) fn printed_definition(&self, definition: Datum) -> Datum {
+        let text = definition.as_str().filter(|text| self.has_nonconforming_escapes(text));
+        text.and_then(alluvium_syntax::with_doubled_backslashes).map_or(definition, Datum::text)
+    }
+
+    fn converted(&self, text: &str) -> Option<String> {
+        let is_on = |name: &str| self.settings().raw(name) == "on";
+        if is_on("standard_conforming_strings") {
+            return None;
+        }
+        let converted = alluvium_syntax::with_escape_strings(text)?;
+        if is_on("escape_string_warning") {
+            let message = "nonstandard use of escape in a string literal";
+            let warning = SqlError::new(SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, message);
+            self.notify(
+                Severity::Warning,
+                warning.with_hint(r"Use the escape string syntax for escapes, e.g., E'\r\n'."),
+            );
+        }
+        Some(converted)
+    }
+}

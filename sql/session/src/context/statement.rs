@@ -1,0 +1,70 @@
+//! [`StatementState`]: the state of a session that matters only while a statement runs.
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+
+use alluvium_catalog::Oid;
+use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
+use parking_lot::Mutex;
+
+use super::frames::Frames;
+use crate::plans::dependencies::PlanningReads;
+
+/// The state of the running statements. Statements nest, and open queries overlap, so no single moment ends this state. Instead each
+/// value belongs to the call or the guard that has set it, and ends with that.
+#[derive(Default)]
+pub(crate) struct StatementState {
+    /// The routines, triggers and security-restricted operations that are running.
+    pub frames: Frames,
+    /// The running calls of PL/pgSQL.
+    pub call_stack: alluvium_plpgsql::CallStack,
+    /// The rows of `pg_prepared_statements` and `pg_cursors`. Each statement that reads them replaces them when it starts.
+    pub listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
+    /// The number of constants such as `'now'` that have been read. Only the difference across a piece of work has a meaning.
+    pub clock_reads: AtomicU64,
+    /// Whether DDL is running, so that definitions may be half changed.
+    pub is_in_ddl: AtomicBool,
+    /// Whether work is running whose notices the client does not get.
+    pub(super) discards_notices: AtomicBool,
+    /// The session state that the statement being planned has read.
+    planning: Mutex<Option<PlanningReads>>,
+    /// The tables of each query that stays open beside other statements.
+    tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
+}
+
+impl StatementState {
+    /// Runs `plan`, and returns what it has read of this session.
+    pub(crate) fn observed<T>(&self, plan: impl FnOnce() -> T) -> (T, PlanningReads) {
+        // Planning may evaluate a function that plans a statement of its own.
+        let outer = self.planning.lock().replace(PlanningReads::default());
+        let planned = plan();
+        (planned, std::mem::replace(&mut *self.planning.lock(), outer).unwrap_or_default())
+    }
+
+    /// Notes what the statement that is being planned asks for.
+    pub(crate) fn note_read(&self, note: impl FnOnce(&mut PlanningReads)) {
+        if let Some(reads) = &mut *self.planning.lock() {
+            note(reads);
+        }
+    }
+
+    /// Protects tables from the session's own DDL while a query over them stays open: until the result is dropped.
+    pub(crate) fn use_tables(&self, tables: impl Iterator<Item = Oid>) -> Arc<[Oid]> {
+        let tables: Arc<[Oid]> = tables.collect();
+        let mut used = self.tables_in_use.lock();
+        used.retain(|tables| tables.strong_count() > 0);
+        used.push(Arc::downgrade(&tables));
+        tables
+    }
+
+    /// The tables that open queries read, and those whose triggers are running.
+    pub(crate) fn tables_in_use(&self) -> Vec<Oid> {
+        self.tables_in_use
+            .lock()
+            .iter()
+            .filter_map(|tables| tables.upgrade())
+            .flat_map(|tables| tables.to_vec())
+            .chain(self.frames.triggering_tables())
+            .collect()
+    }
+}

@@ -1,0 +1,228 @@
+//! [`TransactionState`]: the state of a session that begins and ends with a transaction.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_catalog::persistence::transaction_number::{NumberSource, TransactionNumbers};
+use alluvium_storage::row::RowVersion;
+use alluvium_types::Datum;
+use parking_lot::{MappedMutexGuard, MutexGuard};
+
+use super::SessionContext;
+use super::service::TransactionExtension;
+use crate::features::deferred::Deferred;
+use crate::features::descriptors::Descriptors;
+use crate::features::exported_snapshots::SnapshotExports;
+use crate::features::notifications::Announcements;
+
+/// The state of one transaction. It is made at BEGIN and dropped at the end, so no value can reach the next transaction.
+///
+/// One mutex guards it. A caller that holds a guard must not use another part of the transaction's state.
+pub(super) struct TransactionState {
+    /// The transaction of the store.
+    pub handle: Arc<dyn Transaction>,
+    /// The value of `transaction_timestamp()`.
+    pub started_us: i64,
+    /// Whether the client's message that has begun the transaction is still running. The two then have one timestamp.
+    pub is_first_message: bool,
+    /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
+    pub number: Option<u64>,
+    /// The revision of the transaction's new rows, which is above those of the rows that it has removed.
+    pub first_revision: u32,
+    /// Whether the transaction has done more than point work.
+    pub is_heavy: bool,
+    /// Whether the transaction has written or locked something, so that others may wait for its end.
+    pub holds_locks: bool,
+    /// The value of `alluvium.as_of` with which the transaction has entered the past.
+    pub as_of: Option<Arc<str>>,
+    pub deferred: Deferred,
+    /// The actions on channels. Few transactions have any, so they are made at their first use, like the values below.
+    pub announcements: Option<Box<Announcements>>,
+    /// The open large objects.
+    pub descriptors: Option<Box<Descriptors>>,
+    pub exports: Option<SnapshotExports>,
+    /// The state of the services that the transaction has used.
+    pub extensions: Vec<Box<dyn TransactionExtension>>,
+}
+
+impl TransactionState {
+    pub fn new(handle: Arc<dyn Transaction>, started_us: i64) -> Self {
+        Self {
+            handle,
+            started_us,
+            is_first_message: true,
+            number: None,
+            first_revision: 0,
+            is_heavy: false,
+            holds_locks: false,
+            as_of: None,
+            deferred: Deferred::default(),
+            announcements: None,
+            descriptors: None,
+            exports: None,
+            extensions: Vec::new(),
+        }
+    }
+}
+
+impl SessionContext {
+    /// The state of the transaction, for a caller that runs in one.
+    #[inline]
+    pub(super) fn running(&self) -> MappedMutexGuard<'_, TransactionState> {
+        MutexGuard::map(self.transaction.lock(), |state| state.as_mut().expect("a transaction is running"))
+    }
+
+    /// The running transaction.
+    pub fn transaction(&self) -> Option<Arc<dyn Transaction>> {
+        self.transaction.lock().as_ref().map(|state| state.handle.clone())
+    }
+
+    /// The number of the running transaction, if it has written a row or asked for one.
+    pub fn transaction_number(&self) -> Option<u64> {
+        self.transaction.lock().as_ref()?.number
+    }
+
+    /// The number of the running transaction.
+    pub fn assign_transaction_number(&self) -> Result<u64> {
+        if let Some(number) = self.transaction_number() {
+            return Ok(number);
+        }
+        let number = self.with_numbers(|numbers, source| numbers.allocate(self.activity.process, source))?;
+        self.running().number = Some(number);
+        Ok(number)
+    }
+
+    /// The version of the running transaction's new rows, once it has removed a row of the version `removed`.
+    pub(crate) fn row_version(&self, removed: Option<RowVersion>) -> Result<RowVersion> {
+        let mut state = self.running();
+        if let Some(removed) = removed {
+            state.first_revision = state.first_revision.max(removed.revision.wrapping_add(1));
+        }
+        let number = state.number;
+        let revision = state.first_revision;
+        drop(state);
+        let writer = match number {
+            Some(number) => number as u32,
+            // A replica cannot reserve numbers, and writes nothing that another session sees.
+            None if self.server.store.is_standby() => RowVersion::FROZEN.writer,
+            None => self.assign_transaction_number()? as u32,
+        };
+        Ok(RowVersion { origin: writer, writer, revision })
+    }
+
+    /// Runs `work` with another value of `transaction_timestamp()`.
+    pub fn at_transaction_time<T>(&self, time_us: i64, work: impl FnOnce() -> T) -> T {
+        let own_us = std::mem::replace(&mut self.running().started_us, time_us);
+        let result = work();
+        self.running().started_us = own_us;
+        result
+    }
+
+    /// The timestamps of the transaction and of a statement that starts now.
+    pub(super) fn timestamps_us(&self) -> (i64, i64) {
+        let now_us = (self.server.clock)();
+        match &*self.transaction.lock() {
+            Some(state) if state.is_first_message => (state.started_us, state.started_us),
+            Some(state) => (state.started_us, now_us),
+            None => (now_us, now_us),
+        }
+    }
+
+    /// Calls `work` with the server's numbers, and the running transaction's means to reserve more.
+    pub(crate) fn with_numbers<T>(
+        &self,
+        work: impl FnOnce(&TransactionNumbers, NumberSource<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let outside = || SqlError::unsupported("a transaction ID outside of a transaction");
+        let transaction = self.transaction().ok_or_else(outside)?;
+        let counters = || self.catalog().map(|catalog| catalog.counters());
+        let source = NumberSource { transaction: &*transaction, store: &*self.server.store, counters: &counters };
+        work(self.server.catalogs.transactions(), source)
+    }
+
+    /// 25006 in a read-only transaction.
+    pub(crate) fn require_writable(&self, function: &str) -> Result<()> {
+        if !self.transaction().is_some_and(|transaction| transaction.options().read_only) {
+            return Ok(());
+        }
+        let message = format!("cannot execute {function} in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
+    /// Notes that the transaction does more than point work, or takes locks that others may wait for.
+    #[inline]
+    pub fn note_work(&self, heavy: bool, locks: bool) {
+        if (heavy || locks)
+            && let Some(state) = &mut *self.transaction.lock()
+        {
+            state.is_heavy |= heavy;
+            state.holds_locks |= locks;
+        }
+    }
+
+    /// Whether the transaction has done more than point work, so that its commit may take long.
+    pub(crate) fn is_heavy(&self) -> bool {
+        self.transaction.lock().as_ref().is_some_and(|state| state.is_heavy)
+    }
+
+    /// Whether other transactions may wait for the end of this one.
+    pub(crate) fn holds_locks(&self) -> bool {
+        self.transaction.lock().as_ref().is_some_and(|state| state.holds_locks)
+    }
+
+    /// Whether the transaction may have something to commit.
+    pub(crate) fn may_have_written(&self) -> bool {
+        self.transaction.lock().as_ref().is_some_and(|state| state.is_heavy || state.holds_locks)
+    }
+
+    /// The deferred constraints of the running transaction.
+    pub(crate) fn deferred(&self) -> MappedMutexGuard<'_, Deferred> {
+        MappedMutexGuard::map(self.running(), |state| &mut state.deferred)
+    }
+
+    /// The large objects that the running transaction has open.
+    pub(crate) fn descriptors(&self) -> MappedMutexGuard<'_, Descriptors> {
+        MappedMutexGuard::map(self.running(), |state| &mut **state.descriptors.get_or_insert_default())
+    }
+
+    /// The actions on channels that take effect when the running transaction commits.
+    pub(crate) fn announcements(&self) -> MappedMutexGuard<'_, Announcements> {
+        MappedMutexGuard::map(self.running(), |state| &mut **state.announcements.get_or_insert_default())
+    }
+
+    /// NOTIFY and `pg_notify()`.
+    pub(crate) fn announce(&self, channel: &str, payload: &str) -> Result<()> {
+        self.refuse_during_recovery("NOTIFY")?;
+        self.announcements().announce(self.activity.process, channel, payload, || self.work_space().1)
+    }
+
+    /// Exports the running statement's snapshot, and returns its name.
+    pub(crate) fn export_snapshot(&self) -> Result<Datum> {
+        let transaction =
+            self.transaction().ok_or_else(|| SqlError::internal("a function ran without a transaction"))?;
+        // The importer would need no privilege for the past, and would read it with today's catalog.
+        if transaction.reads_history() {
+            return Err(SqlError::unsupported("exporting a snapshot while alluvium.as_of is set"));
+        }
+        let lsn = transaction.retain_snapshot()?;
+        let mut state = self.running();
+        let exports = state.exports.get_or_insert_with(|| self.server.begin_exports(self.database));
+        exports.add(lsn, transaction.options()).map(Datum::text)
+    }
+
+    /// Calls `access` with a service's state in the running transaction, which is made at the first call. `access` must not use the session.
+    pub fn with_transaction_extension<E: TransactionExtension + Default>(&self, access: impl FnOnce(&mut E)) {
+        let mut state = self.running();
+        // The hooks may block, so the commit must leave the socket's thread.
+        state.is_heavy = true;
+        if let Some(known) = state.extensions.iter_mut().find_map(|known| (&mut **known as &mut dyn Any).downcast_mut())
+        {
+            return access(known);
+        }
+        let mut extension = E::default();
+        access(&mut extension);
+        state.extensions.push(Box::new(extension));
+    }
+}

@@ -1,0 +1,170 @@
+//! The rows of a cursor, and the walks over them.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_executor::{Keep, Scroll, Scrolled};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+
+use crate::plans::source::Source;
+
+/// The rows of a cursor, and where it stands.
+pub(crate) struct CursorRows {
+    scroll: Scroll,
+    /// The row that it is on, counted from 1: 0 is before the first, one more than there are after the last.
+    at: u64,
+    eval: Arc<EvalContext>,
+    /// The tables that its query keeps in use.
+    tables: Option<Arc<[Oid]>>,
+    /// A fetch has failed: the execution cannot go on.
+    failed: bool,
+    /// The last columns of each row, which are not given: the key of its table's row.
+    pub(crate) key_columns: usize,
+    /// The key of the row that it is on.
+    key: Option<Vec<Datum>>,
+}
+
+/// Where a cursor goes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Walk {
+    /// So many rows on.
+    Forward(u64),
+    /// So many rows back.
+    Backward(u64),
+    /// To one row, from the first (1) or the last (-1).
+    Absolute(i64),
+    /// To one row, seen from here.
+    Relative(i64),
+}
+
+/// How a walk ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Walked {
+    /// The client is to be written to first.
+    Paused,
+    /// All rows asked for have been given, or there are no more.
+    End,
+}
+
+impl CursorRows {
+    /// `at`: the rows that `source` has given already.
+    pub fn new(source: Source, at: u64, keep: Keep, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
+        let scroll = match source {
+            Source::Execution(execution) => Scroll::new(execution, at, keep),
+            Source::Finished(finished) => Scroll::finished(finished),
+        };
+        Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }
+    }
+
+    /// Computes and shows further rows with the settings of the statement that fetches them.
+    pub(crate) fn follow_settings(&mut self, eval: &Arc<EvalContext>) {
+        if !Arc::ptr_eq(&self.eval, eval) {
+            self.scroll.follow_settings(eval);
+            self.eval = eval.clone();
+        }
+    }
+
+    /// Reads the remaining rows, and ends the query.
+    pub fn finish(&mut self) -> Result<()> {
+        self.tables = None;
+        self.scroll.finish().map(drop).inspect_err(|_| self.failed = true)
+    }
+
+    /// Goes to the next row of a walk, and puts it into `row`; false at the end.
+    pub fn step(&mut self, walk: &mut Walk, row: &mut Row) -> Result<bool> {
+        let walked = self.walk(walk, &mut |found, _| {
+            found.clone_into(row);
+            Ok(false)
+        })?;
+        Ok(walked == Walked::Paused)
+    }
+
+    /// The key of the table's row that it is on.
+    pub fn key(&self) -> Option<Vec<Datum>> {
+        self.key.clone()
+    }
+
+    /// Goes where `walk` says, which keeps what is left to go.
+    pub fn walk(
+        &mut self,
+        walk: &mut Walk,
+        give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
+    ) -> Result<Walked> {
+        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.tables) = (true, None, None))
+    }
+
+    fn try_walk(
+        &mut self,
+        walk: &mut Walk,
+        give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
+    ) -> Result<Walked> {
+        let mut row = Row::new();
+        loop {
+            let to = match walk {
+                Walk::Forward(0) | Walk::Backward(0) => return Ok(Walked::End),
+                Walk::Forward(left) => {
+                    *left -= 1;
+                    self.at.saturating_add(1)
+                }
+                Walk::Backward(left) => {
+                    *left -= 1;
+                    self.at.saturating_sub(1)
+                }
+                Walk::Absolute(number) => {
+                    let to = match u64::try_from(*number) {
+                        Ok(number) => number,
+                        Err(_) => (self.scroll.finish()? + 1).saturating_sub(number.unsigned_abs()),
+                    };
+                    *walk = Walk::Forward(0);
+                    to
+                }
+                Walk::Relative(distance) => {
+                    let to = self.at.saturating_add_signed(*distance);
+                    *walk = Walk::Forward(0);
+                    to
+                }
+            };
+            self.key = None;
+            if !self.go_to(to, &mut row)? {
+                return Ok(Walked::End);
+            }
+            if self.key_columns > 0 {
+                self.key = Some(row.split_off(row.len() - self.key_columns));
+            }
+            if !give(&row, &self.eval)? {
+                return Ok(Walked::Paused);
+            }
+        }
+    }
+
+    /// Whether there is a row `to`; the cursor stands there, or before or after all rows.
+    fn go_to(&mut self, to: u64, row: &mut Row) -> Result<bool> {
+        if to == 0 && (self.at == 0 || self.scroll.is_scrollable()) {
+            self.at = 0;
+            return Ok(false);
+        }
+        match self.scroll.row(to, row)? {
+            Scrolled::Row => self.at = to,
+            Scrolled::End => {
+                self.at = self.scroll.finish()? + 1;
+                return Ok(false);
+            }
+            Scrolled::Gone => {
+                let message = "cursor can only scan forward";
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Declare it with SCROLL option to enable backward scan."));
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.failed
+    }
+
+    pub fn is_scrollable(&self) -> bool {
+        self.scroll.is_scrollable()
+    }
+}

@@ -1,0 +1,59 @@
+//! [`Notices`]: the notices that a session has not sent to its client yet.
+
+use alluvium_base::error::{ErrorFields, SqlError, SqlState};
+use parking_lot::Mutex;
+
+use crate::format::Severity;
+
+/// Memory for the notices of a statement that have not been sent. More are dropped.
+const MAX_NOTICE_BYTES: usize = 32 << 20;
+
+/// A notice for the client.
+#[derive(Clone, Debug)]
+pub struct Notice {
+    /// NOTICE or WARNING.
+    pub severity: Severity,
+    pub fields: ErrorFields,
+}
+
+/// The queue of one session.
+#[derive(Default)]
+pub(crate) struct Notices {
+    /// The notices, with their size in bytes.
+    queue: Mutex<(Vec<Notice>, usize)>,
+}
+
+impl Notices {
+    /// Appends a notice, unless the queue is full.
+    pub fn push(&self, severity: Severity, notice: &SqlError) {
+        let (notices, bytes) = &mut *self.queue.lock();
+        if *bytes >= MAX_NOTICE_BYTES {
+            return;
+        }
+        let fields = notice.fields();
+        let texts = [&fields.detail, &fields.hint, &fields.context].into_iter().flatten().chain([&fields.message]);
+        *bytes += size_of::<Notice>() + texts.map(String::len).sum::<usize>();
+        notices.push(Notice { severity, fields: fields.clone() });
+        if *bytes >= MAX_NOTICE_BYTES {
+            let warning =
+                SqlError::new(SqlState::WARNING, "too many notices: further notices of this statement are suppressed");
+            notices.push(Notice { severity: Severity::Warning, fields: warning.fields().clone() });
+        }
+    }
+
+    /// The notices since the last call.
+    pub fn take(&self) -> Vec<Notice> {
+        let mut notices = self.queue.lock();
+        if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
+    }
+
+    /// The same, but `None` if there are notices and `may_leave` returns false.
+    pub fn take_if(&self, may_leave: impl FnOnce() -> bool) -> Option<Vec<Notice>> {
+        // The queue stays locked during the check, so that no notice with a later dependency can join it.
+        let mut notices = self.queue.lock();
+        if notices.0.is_empty() {
+            return Some(Vec::new());
+        }
+        may_leave().then(|| std::mem::take(&mut *notices).0)
+    }
+}

@@ -1,0 +1,8 @@
+//! The built-in functions that need a session. `sql/session/src/callbacks/session_functions.rs` dispatches to them.
+
+pub(crate) mod administration;
+pub(crate) mod large_objects;
+pub(crate) mod locks;
+pub(crate) mod sequences;
+pub(crate) mod signals;
+pub(crate) mod transaction_numbers;

@@ -1,0 +1,115 @@
+//! Cancelling and terminating other sessions, waiting for them to end, and `pg_sleep`.
+
+use std::time::Duration;
+
+use alluvium_base::blocking;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::{Oid, SIGNAL_BACKEND_OID};
+use alluvium_types::Datum;
+
+use crate::context::SessionContext;
+use crate::format::Severity;
+use crate::monitoring::activity::SessionActivity;
+
+/// Time between two checks for the end of a session.
+const POLL_MS: u64 = 10;
+/// Time that the sessions of a database get to end, as in PostgreSQL. A client that has just disconnected may still have one.
+const VACATE_MS: u64 = 5_000;
+
+/// `pg_cancel_backend` and `pg_terminate_backend`.
+pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptReason) -> Result<Datum> {
+    let workers = || context.server.services.workers().into_iter().map(|worker| worker.activity);
+    let find =
+        |process| context.server.activity.session(process).or_else(|| workers().find(|own| own.process == process));
+    let session = u32::try_from(process).ok().and_then(find);
+    let Some(session) = session else {
+        let message = format!("PID {process} is not a PostgreSQL backend process");
+        context.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));
+        return Ok(Datum::Bool(false));
+    };
+    require_may_signal(context, &session, reason)?;
+    session.interrupt.raise(reason);
+    // It may have been this one.
+    context.interrupt.check()?;
+    Ok(Datum::Bool(true))
+}
+
+/// 42501 unless the role has the rights of the session's role or of `pg_signal_backend`.
+fn require_may_signal(context: &SessionContext, session: &SessionActivity, reason: InterruptReason) -> Result<()> {
+    let (catalog, role) = (context.catalog()?, context.role());
+    let (superuser, other) = match reason {
+        InterruptReason::UserCancel => ("cancel superuser query", "query is being canceled"),
+        _ => ("terminate superuser process", "process is being terminated"),
+    };
+    let refused = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    if catalog.is_superuser(session.role_oid) && !catalog.is_superuser(role) {
+        return refused(format!("must be a superuser to {superuser}"));
+    }
+    if !catalog.acts_as(role, session.role_oid) && !catalog.acts_as(role, SIGNAL_BACKEND_OID) {
+        return refused(format!("must be a member of the role whose {other} or member of pg_signal_backend"));
+    }
+    Ok(())
+}
+
+/// `pg_terminate_backend` with a time to wait for the session's end.
+pub(crate) fn terminate(context: &SessionContext, process: i32, wait_ms: i64) -> Result<Datum> {
+    let wait_ms = u64::try_from(wait_ms)
+        .map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;
+    let signalled = signal(context, process, InterruptReason::Shutdown)?;
+    if wait_ms == 0 || await_end(context, wait_ms, |session| session.process.cast_signed() == process)? == 0 {
+        return Ok(signalled);
+    }
+    let message = format!("backend with PID {process} did not terminate within {wait_ms} milliseconds");
+    context.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));
+    Ok(Datum::Bool(false))
+}
+
+/// Waits for the sessions of a database to end, terminating them if `force`. Returns how many remain.
+pub(crate) fn vacate(context: &SessionContext, database: Oid, force: bool) -> Result<usize> {
+    if force {
+        let mut sessions = context.server.activity.sessions();
+        sessions.retain(|session| session.database_oid == database);
+        sessions.iter().try_for_each(|session| require_may_signal(context, session, InterruptReason::Shutdown))?;
+        sessions.iter().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
+    }
+    await_end(context, VACATE_MS, |session| session.database_oid == database)
+}
+
+fn await_end(context: &SessionContext, wait_ms: u64, is_awaited: impl Fn(&SessionActivity) -> bool) -> Result<usize> {
+    let remaining = || context.server.activity.sessions().iter().filter(|session| is_awaited(session)).count();
+    for _ in 0..wait_ms.div_ceil(POLL_MS) {
+        if remaining() == 0 {
+            break;
+        }
+        context.interrupt.check()?;
+        blocking::sleep(Duration::from_millis(POLL_MS));
+    }
+    Ok(remaining())
+}
+
+/// Sleeps on the waker of the session's interrupt: a cancel ends it at once.
+pub(crate) fn sleep(context: &SessionContext, seconds: f64) -> Result<Datum> {
+    /// The watchdog's request to give a worker away takes effect only at a poll.
+    const POLL_US: u64 = 200_000;
+    if seconds.is_nan() || seconds <= 0.0 {
+        return Ok(Datum::text(""));
+    }
+    let _wait = context.interrupt.waiting(alluvium_base::interrupt::Wait::Sleep);
+    let waker = blocking::waker();
+    context.interrupt.set_waker(Some(Box::new(move || waker.wake_by_ref())));
+    let microseconds = |seconds: f64| (seconds * 1e6) as i64;
+    let end_us = (context.server.clock)().saturating_add(microseconds(seconds));
+    let result = loop {
+        if let Err(error) = context.interrupt.check() {
+            break Err(error);
+        }
+        let left_us = end_us.saturating_sub((context.server.clock)());
+        match u64::try_from(left_us) {
+            Ok(left_us) if left_us > 0 => blocking::park(std::time::Duration::from_micros(left_us.min(POLL_US))),
+            _ => break Ok(Datum::text("")),
+        }
+    };
+    context.interrupt.set_waker(None);
+    result
+}

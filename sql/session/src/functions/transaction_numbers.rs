@@ -1,0 +1,46 @@
+//! Functions of transaction numbers: `pg_current_xact_id`, `pg_current_snapshot`, `pg_xact_status` and their older forms.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::persistence::transaction_number::{FIRST, TransactionNumbers};
+use alluvium_types::Datum;
+use alluvium_types::extension::snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT, number_of, stored, xid8};
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+
+use crate::context::SessionContext;
+
+pub(crate) fn transaction_information(
+    context: &SessionContext,
+    function: F,
+    args: &[Datum],
+    eval: &EvalContext,
+) -> Result<Datum> {
+    let bigint = |number: u64| Datum::Int8(number.cast_signed());
+    match (function, args) {
+        (F::TxidCurrent, _) => context.assign_transaction_number().map(bigint),
+        (F::PgCurrentXactId, _) => context.assign_transaction_number().map(xid8),
+        (F::TxidCurrentIfAssigned, _) => Ok(context.transaction_number().map_or(Datum::Null, bigint)),
+        (F::PgCurrentXactIdIfAssigned, _) => Ok(context.transaction_number().map_or(Datum::Null, xid8)),
+        // The catalogs give such a number as their frozen one, and no wraparound approaches.
+        (F::Age, [Datum::Oid(xid)]) if u64::from(*xid) < FIRST => Ok(Datum::Int4(0)),
+        _ if context.server.store.is_standby() => Err(SqlError::unsupported(format!("{function}() on a read replica"))),
+        (F::Age, [Datum::Oid(xid)]) => {
+            let next = || context.with_numbers(TransactionNumbers::next_number);
+            let now = context.transaction_number().map_or_else(next, Ok)?;
+            Ok(Datum::Int4((now as u32).wrapping_sub(*xid).cast_signed()))
+        }
+        (_, [number]) => Ok(context
+            .with_numbers(|numbers, source| numbers.status(number_of(number)?, source))?
+            .map_or(Datum::Null, Datum::text)),
+        _ => {
+            let statement = eval
+                .statement
+                .as_ref()
+                .ok_or_else(|| SqlError::unsupported(format!("{function}() outside a query")))?;
+            let (at, own) = (statement.snapshot_lsn()?, context.transaction_number());
+            let snapshot = context.with_numbers(|numbers, source| numbers.snapshot(at, own, source))?;
+            let bytes = stored(snapshot)
+                .ok_or_else(|| SqlError::internal("the transaction IDs of a snapshot are out of order"))?;
+            Ok(if function == F::PgCurrentSnapshot { &PG_SNAPSHOT } else { &TXID_SNAPSHOT }.datum(bytes))
+        }
+    }
+}

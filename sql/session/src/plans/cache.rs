@@ -1,0 +1,209 @@
+//! The plan cache: one for all sessions of a server.
+//!
+//! **Key:** the statement's text, the types that its client gave for the parameters, and the environment of the session
+//! ([`PlanEnvironment`]: database, role, search path, settings that planning reads).
+//!
+//! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
+//! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
+//! become parameters, with the types that the literals have (`alluvium_syntax::shape`).
+//!
+//! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`PlanDependencies`]). It is
+//! used only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch
+//! it.
+//!
+//! **Admission:** an entry is made when its statement is seen a second time, so one-off statements take no room.
+//!
+//! **Concurrency:** a lookup takes no lock. A new entry copies the table of its shard.
+//!
+//! **Memory:** a short text can have a large plan, and a cached plan outlives the session that it was counted for. The plans together
+//! may take an eighth of the memory; beyond it the largest go.
+//!
+//! **Choice of plan:** see `sql/session/src/runner/variants.rs`.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use alluvium_base::read_mostly::ReadMostly;
+use hashbrown::HashTable;
+
+use super::dependencies::PlanEnvironment;
+use super::prepared::Prepared;
+
+/// Parts that are copied separately.
+const SHARDS: usize = 16;
+/// The capacity of a shard, in statements and in bytes of their text. Beyond it the least recently used ones go.
+const MAX_STATEMENTS: usize = 256;
+const MAX_BYTES: usize = 256 << 10;
+/// Longest text kept, bytes.
+pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
+/// Hashes of statements that have come once.
+const SEEN: usize = 16 << 10;
+
+/// The key of a statement.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyRef<'a> {
+    pub text: &'a str,
+    pub types: &'a [u32],
+    /// The system's own statement: no privileges are asked for.
+    pub internal: bool,
+    pub environment: &'a Arc<PlanEnvironment>,
+}
+
+struct Entry {
+    hash: u64,
+    text: Box<str>,
+    types: Box<[u32]>,
+    internal: bool,
+    environment: Arc<PlanEnvironment>,
+    prepared: Arc<Prepared>,
+    /// [`Shard::insertions`] at its last use.
+    used_at: AtomicU64,
+}
+
+impl Entry {
+    fn has(&self, key: KeyRef<'_>) -> bool {
+        *self.text == *key.text
+            && *self.types == *key.types
+            && self.internal == key.internal
+            && (Arc::ptr_eq(&self.environment, key.environment) || self.environment == *key.environment)
+    }
+}
+
+/// The server's plan cache.
+pub(crate) struct PlanCache {
+    hasher: foldhash::quality::RandomState,
+    shards: [ReadMostly<Shard>; SHARDS],
+    seen: Box<[AtomicU64]>,
+    /// The memory of the plans that have been made since the shards were last trimmed.
+    made_bytes: AtomicUsize,
+}
+
+#[derive(Clone, Default)]
+struct Shard {
+    entries: HashTable<Arc<Entry>>,
+    insertions: u64,
+}
+
+impl Default for PlanCache {
+    fn default() -> Self {
+        let seen = (0..SEEN).map(|_| AtomicU64::new(0)).collect();
+        Self { hasher: Default::default(), shards: Default::default(), seen, made_bytes: AtomicUsize::new(0) }
+    }
+}
+
+impl PlanCache {
+    /// The statement, if it is kept. Whether what it was made from still holds is the caller's to ask.
+    pub fn get(&self, key: KeyRef<'_>) -> Option<Arc<Prepared>> {
+        let hash = self.hash(key);
+        self.shard(hash).read(|shard| {
+            let entry = shard.entries.find(hash, |entry| entry.has(key))?;
+            // A store would take the cache line from the other readers.
+            if entry.used_at.load(Ordering::Relaxed) != shard.insertions {
+                entry.used_at.store(shard.insertions, Ordering::Relaxed);
+            }
+            Some(entry.prepared.clone())
+        })
+    }
+
+    /// Whether a statement has come before and is worth keeping now; notes that it has come.
+    pub fn comes_again(&self, key: KeyRef<'_>) -> bool {
+        if key.text.len() > MAX_TEXT_BYTES {
+            return false;
+        }
+        let hash = self.hash(key);
+        self.seen[hash as usize % SEEN].swap(hash, Ordering::Relaxed) == hash
+    }
+
+    /// Keeps a statement in place of one with the same key.
+    pub fn insert(&self, key: KeyRef<'_>, prepared: Arc<Prepared>) {
+        let hash = self.hash(key);
+        self.shard(hash).update(|shard| {
+            shard.entries.retain(|entry| entry.hash != hash || !entry.has(key));
+            shard.make_room(key.text.len());
+            let entry = Entry {
+                hash,
+                text: key.text.into(),
+                types: key.types.into(),
+                internal: key.internal,
+                environment: key.environment.clone(),
+                prepared,
+                used_at: AtomicU64::new(shard.insertions),
+            };
+            shard.entries.insert_unique(hash, Arc::new(entry), |entry| entry.hash);
+            shard.insertions += 1;
+        });
+    }
+
+    /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
+    pub fn note_plan(&self, bytes: usize) {
+        let half_bytes = (alluvium_base::memory::limit_bytes() / 16).min(256 << 20);
+        if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
+            self.made_bytes.store(0, Ordering::Relaxed);
+            self.shards.iter().for_each(|shard| shard.update(|shard| shard.trim(half_bytes / SHARDS)));
+        }
+    }
+
+    /// Tenants differ in role or search path, and their plans for one text must not meet in one shard.
+    fn hash(&self, KeyRef { text, types, environment, .. }: KeyRef<'_>) -> u64 {
+        self.hasher.hash_one((text, types, environment.database, environment.role, &environment.search_path))
+    }
+
+    /// The tables use the lowest and the highest bits of a hash.
+    fn shard(&self, hash: u64) -> &ReadMostly<Shard> {
+        &self.shards[(hash >> 32) as usize % SHARDS]
+    }
+}
+
+impl Shard {
+    /// Removes the statements with the largest plans until the rest take at most so many bytes.
+    fn trim(&mut self, most_bytes: usize) {
+        let mut sizes: Vec<usize> = self.entries.iter().map(|entry| entry.prepared.plan_bytes()).collect();
+        sizes.sort_unstable();
+        let mut sum = 0;
+        let overflows = |bytes: &usize| {
+            sum += bytes;
+            sum > most_bytes
+        };
+        if let Some(too_large) = sizes.into_iter().find(overflows) {
+            self.entries.retain(|entry| entry.prepared.plan_bytes() < too_large);
+        }
+    }
+
+    /// Evicts statements until one more fits, with a text of so many bytes.
+    fn make_room(&mut self, text_bytes: usize) {
+        let mut bytes = text_bytes + self.entries.iter().map(|entry| entry.text.len()).sum::<usize>();
+        while self.entries.len() >= MAX_STATEMENTS || bytes > MAX_BYTES {
+            let oldest = self.entries.iter().min_by_key(|entry| entry.used_at.load(Ordering::Relaxed));
+            let Some(oldest) = oldest.cloned() else { return };
+            bytes -= oldest.text.len();
+            self.entries.retain(|entry| !Arc::ptr_eq(entry, &oldest));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Inserts one text for so many tenants while the first one uses it. Returns the number of entries that are kept.
+    fn kept(text: &str, tenants: usize, environment: fn(u32) -> PlanEnvironment) -> usize {
+        let (cache, prepared) = (PlanCache::default(), Arc::new(Prepared::new(None)));
+        let environments: Vec<_> = (0..tenants as u32).map(environment).map(Arc::new).collect();
+        let key = |tenant: usize| KeyRef { text, types: &[], internal: false, environment: &environments[tenant] };
+        for tenant in 0..tenants {
+            cache.insert(key(tenant), prepared.clone());
+            assert!(cache.get(key(0)).is_some(), "evicted by tenant {tenant}");
+        }
+        (0..tenants).filter(|tenant| cache.get(key(*tenant)).is_some()).count()
+    }
+
+    #[test]
+    fn tenants_use_all_shards_up_to_their_bounds() {
+        let by_role = |role: u32| PlanEnvironment { role, ..Default::default() };
+        let by_path = |tenant: u32| PlanEnvironment { search_path: vec![format!("s{tenant}")], ..Default::default() };
+        assert_eq!(kept("SELECT", 1000, by_path), 1000);
+        assert_eq!(kept("SELECT", 2 * SHARDS * MAX_STATEMENTS, by_role), SHARDS * MAX_STATEMENTS);
+        assert_eq!(kept(&"x".repeat(MAX_TEXT_BYTES), 1000, by_role), SHARDS * MAX_BYTES / MAX_TEXT_BYTES);
+    }
+}

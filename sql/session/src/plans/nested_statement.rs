@@ -1,0 +1,91 @@
+//! The statements of routines and the queries of cursors, which keep their plans between executions.
+
+use std::sync::{Arc, OnceLock};
+
+use alluvium_base::store::CursorMark;
+use alluvium_catalog::Oid;
+use alluvium_planner::binder::{CURSOR_LOCATOR, Variables, procedure_query};
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::{DataType, Datum};
+use parking_lot::Mutex;
+
+use super::prepared::Prepared;
+use crate::monitoring::statement_statistics::Shaped;
+
+/// A statement of a routine's body, with its plans.
+pub(crate) struct NestedStatement {
+    pub parsed: ParsedStatement,
+    pub(crate) types: Vec<DataType>,
+    pub(crate) variables: Arc<Variables>,
+    pub(crate) prepared: Mutex<Option<Arc<Prepared>>>,
+    /// The query that evaluates the arguments of a CALL.
+    pub(crate) arguments: Option<Box<NestedStatement>>,
+    /// The same as the query of a cursor.
+    pub(crate) cursor: Mutex<Option<Arc<CursorQuery>>>,
+    pub(crate) shaped: OnceLock<Shaped>,
+}
+
+impl NestedStatement {
+    /// `types` are those of the parameters that `variables` name. It is planned when it is first used.
+    pub fn new(parsed: ParsedStatement, types: Vec<DataType>, variables: Arc<Variables>) -> Self {
+        let arguments = match &parsed.ast {
+            alluvium_syntax::ast::Statement::Call(call) => {
+                Some(Box::new(Self::new(parsed.part(procedure_query(call)), types.clone(), Arc::clone(&variables))))
+            }
+            _ => None,
+        };
+        Self {
+            parsed,
+            types,
+            variables,
+            prepared: Mutex::default(),
+            cursor: Mutex::default(),
+            shaped: OnceLock::new(),
+            arguments,
+        }
+    }
+
+    /// Its parameters with these values.
+    pub fn parameters<'a>(&'a self, values: &'a Arc<[Datum]>) -> Parameters<'a> {
+        Parameters { values, types: &self.types, variables: Some(&self.variables) }
+    }
+}
+
+/// The parameters of a utility statement, for the query inside it.
+#[derive(Clone, Copy)]
+pub(crate) struct Parameters<'a> {
+    pub values: &'a Arc<[Datum]>,
+    pub types: &'a [DataType],
+    /// Their names; `None` in a statement of the client.
+    pub variables: Option<&'a Arc<Variables>>,
+}
+
+/// The planned statement of a cursor.
+pub(crate) struct CursorQuery {
+    pub prepared: Arc<Prepared>,
+    /// The table whose key follows the columns that were asked for.
+    pub table: Option<CursorTable>,
+    /// It has FOR UPDATE or the like.
+    pub locks_rows: bool,
+}
+
+/// The table whose rows a cursor gives.
+#[derive(Clone)]
+pub(crate) struct CursorTable {
+    pub oid: Oid,
+    /// Positions of its key's columns; their values follow those that the cursor's query asks for.
+    pub key: Vec<usize>,
+    /// Set when the query starts.
+    pub mark: CursorMark,
+}
+
+/// The columns that stand for the key of a table without one.
+pub(crate) const LOCATOR: [(&str, DataType); 2] =
+    [(CURSOR_LOCATOR[0], DataType::TID), (CURSOR_LOCATOR[1], DataType::OID)];
+
+impl CursorTable {
+    /// The number of columns that the cursor reads along.
+    pub fn key_columns(&self) -> usize {
+        if self.key.is_empty() { LOCATOR.len() } else { self.key.len() }
+    }
+}

@@ -1,0 +1,353 @@
+//! Prepared statements: parsed once, planned when needed, planned anew when what they were planned with has changed.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_base::supervision::unsupervised;
+use alluvium_catalog::Catalog;
+use alluvium_planner::binder::Variables;
+use alluvium_planner::plan::{Expr, OutputColumn};
+use alluvium_planner::{PlannedStatement, StatementKind};
+use alluvium_storage::TreeId;
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
+use alluvium_types::{DataType, Datum};
+use parking_lot::Mutex;
+
+use super::dependencies::{PlanDependencies, PlanEnvironment};
+use super::kinds::takes_values;
+use super::nested_statement::NestedStatement;
+use super::table_sizes;
+use super::variants::Variants;
+use crate::monitoring::plan_history::RecordedPlan;
+use crate::monitoring::statement_statistics::Shaped;
+
+/// Generic plans kept of one statement: sessions may run it with different search paths.
+const MAX_GENERIC_PLANS: usize = 4;
+/// After so many uses a plan is asked whether its tables still have the size that it was made for.
+const USES_BETWEEN_SIZES: u32 = 16;
+/// Executions that begin in a blocking section after a range had too many rows for point work.
+const EXECUTIONS_AFTER_LONG: u32 = 32;
+
+/// A prepared statement, or one that is about to run once. Sessions share it through the server's plan cache.
+pub struct Prepared {
+    /// `None` for an empty query.
+    pub parsed: Option<ParsedStatement>,
+    /// Types of `$1`, `$2` ….
+    pub parameters: Vec<DataType>,
+    /// Result columns; `None` when it returns no rows.
+    pub(crate) columns: Option<Arc<[OutputColumn]>>,
+    /// The system's own statement: no privileges are asked for.
+    pub(crate) unchecked: bool,
+    /// The dependencies of its types and columns; `None` for a statement without a plan.
+    pub(crate) dependencies: Option<Arc<PlanDependencies>>,
+    /// The names of the parameters, in a nested statement.
+    pub variables: Option<Arc<Variables>>,
+    /// A CALL as it runs.
+    pub(crate) call: OnceLock<Box<NestedStatement>>,
+    /// The generic plans, newest first.
+    pub(crate) plans: Mutex<Vec<Arc<CachedPlan>>>,
+    /// Changes with `plans`, and is unique in the process.
+    pub(crate) plans_version: AtomicU64,
+    /// Executions to come that do not begin as point work, because an earlier one read too many rows.
+    pub(crate) long_executions: AtomicU32,
+    pub(crate) takes_values: OnceLock<bool>,
+    pub(crate) shaped: OnceLock<Shaped>,
+}
+
+/// A compiled plan and what it was made from.
+pub struct CachedPlan {
+    /// The plan, with the tables that it uses.
+    pub planned: Arc<PlannedStatement>,
+    pub(crate) compiled: Arc<alluvium_executor::Prepared>,
+    /// The compiled [`PlannedStatement::partitions`].
+    pub(crate) partitions: Vec<alluvium_executor::PartitionLocks>,
+    /// Whether it may run on a thread that others wait for.
+    pub(crate) point: bool,
+    /// Whether it is point work itself. The statements of its triggers are judged as they run.
+    pub(crate) small: bool,
+    /// Whether it is not point work, but may begin as such: see `Plan::is_range_read`.
+    pub(crate) reads_ranges: bool,
+    /// Whether it only reads, and that much.
+    pub(crate) bulk: bool,
+    /// Whether it writes rows or locks them.
+    pub(crate) locks_rows: bool,
+    /// Whether it was made for the values of one execution, or for their class.
+    pub(crate) custom: bool,
+    /// Whether it reads the session's statements and cursors.
+    pub(crate) lists_session: bool,
+    pub(crate) dependencies: Arc<PlanDependencies>,
+    /// Set in a generic plan if the values of parameters may call for another.
+    pub(crate) variants: Option<Variants>,
+    /// Rows that its tables were thought to have.
+    pub(crate) sizes: Vec<(TreeId, f64)>,
+    pub(crate) uses: AtomicU32,
+    /// Its estimated memory, without that of its variants.
+    pub(crate) bytes: usize,
+    /// Set when a client first runs it.
+    pub(crate) recorded: OnceLock<RecordedPlan>,
+}
+
+impl CachedPlan {
+    pub(crate) fn new(
+        planned: PlannedStatement,
+        dependencies: Arc<PlanDependencies>,
+        eval: &Arc<EvalContext>,
+    ) -> Result<Self> {
+        let compiled = Arc::new(alluvium_executor::Prepared::new(planned.plan.clone(), eval)?);
+        let small = planned.plan.is_point() && !compiled.calls_routines();
+        Ok(Self {
+            point: small && !planned.plan.fires_triggers(),
+            small,
+            reads_ranges: !small && planned.plan.is_range_read() && !compiled.calls_routines(),
+            compiled,
+            partitions: planned
+                .partitions
+                .iter()
+                .map(|(pruning, mode)| alluvium_executor::PartitionLocks::new(pruning, *mode, eval))
+                .collect::<Result<_>>()?,
+            bulk: planned.plan.is_bulk(),
+            locks_rows: planned.plan.locks_rows(),
+            lists_session: planned.relations.iter().any(|view| alluvium_catalog::SESSION_VIEWS.contains(view)),
+            planned: Arc::new(planned),
+            dependencies,
+            custom: false,
+            variants: None,
+            sizes: Vec::new(),
+            uses: AtomicU32::new(1),
+            bytes: 0,
+            recorded: OnceLock::new(),
+        })
+    }
+
+    /// Whether its tables have about as many rows as when it was made, as far as that matters.
+    pub(crate) fn still_fits_sizes(&self, transaction: &dyn Transaction) -> bool {
+        self.small
+            || !self.uses.fetch_add(1, Ordering::Relaxed).is_multiple_of(USES_BETWEEN_SIZES)
+            || !table_sizes::have_changed(&self.sizes, transaction)
+    }
+
+    /// Result columns; none for a data change without RETURNING.
+    pub(crate) fn columns(&self) -> Option<Arc<[OutputColumn]>> {
+        let plan = &self.planned.plan;
+        let returns_rows = self.planned.kind == StatementKind::Select || !plan.columns.is_empty();
+        returns_rows.then(|| Arc::from(plan.columns.as_slice()))
+    }
+
+    /// Whether planning again would give the same.
+    pub(crate) fn holds(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        self.dependencies.holds(environment, catalog)
+    }
+
+    /// Command tag, without the number of rows.
+    pub(crate) fn tag(&self) -> &'static str {
+        tag_of(self.planned.kind)
+    }
+
+    pub(crate) fn cost(&self) -> f64 {
+        self.planned.plan.total_cost
+    }
+
+    /// The procedure whose arguments the plan evaluates.
+    pub(crate) fn procedure(&self) -> Result<Arc<Routine>> {
+        let mut found = None;
+        self.planned.plan.for_each_node(&mut |node| {
+            node.for_each_expr(&mut |expr| {
+                if let Expr::Call { function, .. } = expr
+                    && let Some(routine) = function.as_routine()
+                    && matches!(routine.body, RoutineBody::Procedure { .. })
+                {
+                    found = Some(Arc::clone(routine));
+                }
+            });
+        });
+        found.ok_or_else(|| SqlError::internal("the plan of a CALL has no procedure"))
+    }
+}
+
+pub(crate) fn tag_of(kind: StatementKind) -> &'static str {
+    match kind {
+        StatementKind::Select => "SELECT",
+        StatementKind::Insert => "INSERT",
+        StatementKind::Update => "UPDATE",
+        StatementKind::Delete => "DELETE",
+        StatementKind::Merge => "MERGE",
+    }
+}
+
+/// A prepared statement as its session keeps it.
+#[derive(Clone)]
+pub(crate) struct NamedStatement {
+    pub prepared: Arc<Prepared>,
+    /// When, microseconds since 2000-01-01 UTC.
+    pub prepared_us: i64,
+    /// By PREPARE, not by the protocol.
+    pub from_sql: bool,
+    pub runs: Arc<PlanRuns>,
+}
+
+/// How often a named statement ran each kind of plan.
+#[derive(Default)]
+pub(crate) struct PlanRuns {
+    pub generic: AtomicU64,
+    pub custom: AtomicU64,
+}
+
+impl PlanRuns {
+    pub fn note(&self, plan: &CachedPlan) {
+        let runs = if plan.custom { &self.custom } else { &self.generic };
+        runs.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// The answer to Describe: types of parameters and columns.
+pub struct Described {
+    /// Types of its parameters.
+    pub parameters: Vec<DataType>,
+    /// Result columns, if it returns rows.
+    pub columns: Option<Arc<[OutputColumn]>>,
+}
+
+impl Prepared {
+    /// A statement without a plan, parameters or columns.
+    pub(crate) fn new(parsed: Option<ParsedStatement>) -> Self {
+        Self {
+            parsed,
+            parameters: Vec::new(),
+            columns: None,
+            unchecked: false,
+            dependencies: None,
+            variables: None,
+            call: OnceLock::new(),
+            plans: Mutex::default(),
+            plans_version: AtomicU64::new(0),
+            long_executions: AtomicU32::new(0),
+            takes_values: OnceLock::new(),
+            shaped: OnceLock::new(),
+        }
+    }
+
+    pub fn text(&self) -> &str {
+        self.parsed.as_ref().map_or("", |parsed| &parsed.text)
+    }
+
+    /// Its text without literals.
+    pub(crate) fn shaped(&self) -> &Shaped {
+        self.shaped.get_or_init(|| Shaped::new(self.text()))
+    }
+
+    /// The query string that it came in.
+    pub(crate) fn source(&self) -> &str {
+        self.parsed.as_ref().map_or("", |parsed| &parsed.source)
+    }
+
+    /// Tests the values of parameters whose types are domains: the plan takes them as tested.
+    pub(crate) fn check_domains(&self, values: &[Datum], eval: &EvalContext) -> Result<()> {
+        values
+            .iter()
+            .zip(&self.parameters)
+            .try_for_each(|(value, to)| alluvium_executor::table::check_domain(value, *to, eval))
+    }
+
+    /// Whether reading its parameters may call routines: those of a domain's constraints, also in a field of a row type.
+    pub(crate) fn has_custom_parameters(&self) -> bool {
+        self.parameters.iter().any(|parameter| parameter.custom != 0)
+    }
+
+    pub(crate) fn describe(&self) -> Described {
+        Described { parameters: self.parameters.clone(), columns: self.columns.clone() }
+    }
+
+    /// The estimated memory of its plans.
+    pub(crate) fn plan_bytes(&self) -> usize {
+        self.plans.lock().iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
+    }
+
+    /// Its command tag without the number of rows, if it has a plan.
+    pub(crate) fn tag(&self) -> Option<&'static str> {
+        self.plans.lock().first().map(|plan| plan.tag())
+    }
+
+    /// Whether it is a query or a data change.
+    pub(crate) fn has_plan(&self) -> bool {
+        self.dependencies.is_some()
+    }
+
+    /// Whether it has been planned for a role, and reads or writes a table.
+    pub fn uses_tables_as(&self, role: u32) -> bool {
+        let plans = self.plans.lock();
+        plans.iter().any(|plan| plan.dependencies.environment.role == role && !plan.planned.tables.is_empty())
+    }
+
+    /// Whether other statements of the same text may use it.
+    pub(crate) fn may_be_shared(&self) -> bool {
+        self.dependencies.as_ref().is_none_or(|dependencies| dependencies.may_be_shared())
+    }
+
+    /// Whether preparing the statement anew would give the same types and columns.
+    pub(crate) fn still_means(&self, environment: &Arc<PlanEnvironment>, catalog: &Arc<Catalog>) -> bool {
+        self.dependencies.as_ref().is_none_or(|dependencies| dependencies.holds(environment, catalog))
+    }
+
+    /// Whether literals in the places of its parameters would mean the same, and the plan for them is this one.
+    pub(crate) fn takes_values(&self) -> bool {
+        *self.takes_values.get_or_init(|| {
+            let parsed = self.parsed.as_ref();
+            // The stack guard of a deep walk polls, and one session's cancel must not decide a shared result.
+            parsed.is_some_and(|parsed| unsupervised(|| takes_values(&parsed.ast, self.parameters.len())))
+        })
+    }
+
+    pub(crate) fn keep_plan(&self, plan: Arc<CachedPlan>) {
+        static NEXT_VERSION: AtomicU64 = AtomicU64::new(1);
+        let mut plans = self.plans.lock();
+        plans.retain(|kept| kept.dependencies.environment != plan.dependencies.environment);
+        plans.truncate(MAX_GENERIC_PLANS - 1);
+        plans.insert(0, plan);
+        self.plans_version.store(NEXT_VERSION.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Whether the next execution begins as point work although `plan` reads ranges, because recent ranges were short.
+    pub(crate) fn expects_short_ranges(&self, plan: &CachedPlan) -> bool {
+        plan.reads_ranges && self.long_executions.load(Ordering::Relaxed) == 0
+    }
+
+    /// Notes that an execution has run longer than point work may.
+    pub(crate) fn note_long_execution(&self) {
+        self.long_executions.store(EXECUTIONS_AFTER_LONG, Ordering::Relaxed);
+    }
+
+    /// Notes an execution of a plan that reads ranges.
+    pub(crate) fn note_range_read(&self) {
+        _ = self.long_executions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+    }
+}
+
+/// Types that a client gave for parameters, zero for unspecified ones.
+pub fn hinted_types(hints: &[u32], eval: &EvalContext) -> Result<Vec<Option<DataType>>> {
+    let hinted = |&oid: &u32| match oid {
+        0 | 705 => Ok(None),
+        oid => DataType::from_oid(oid)
+            .or_else(|| eval.types()?.type_of_oid(oid))
+            .map(Some)
+            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))),
+    };
+    hints.iter().map(hinted).collect()
+}
+
+/// 42P05.
+pub(crate) fn duplicate_statement(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists"))
+}
+
+/// Types as a client would name them.
+pub(crate) fn oids(types: &[DataType]) -> Vec<u32> {
+    types.iter().map(|data_type| data_type.oid()).collect()
+}
+
+/// The columns of a statement with one text column.
+pub(crate) fn text_column(name: &str) -> Arc<[OutputColumn]> {
+    Arc::from([OutputColumn::new(name, DataType::TEXT)])
+}

@@ -1,0 +1,83 @@
+//! [`Variants`]: the plans that a generic plan keeps for classes of values. `sql/session/src/runner/variants.rs` chooses among them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use alluvium_planner::binder::Bound;
+use alluvium_planner::{ValueClass, ValueClassifier};
+
+use super::prepared::CachedPlan;
+
+/// Classes kept of one statement. Values of further ones get custom plans.
+pub(crate) const MAX_CLASSES: usize = 32;
+
+/// The variants of one generic plan. They are valid for as long as it is.
+pub(crate) struct Variants {
+    pub(crate) bound: Bound,
+    pub(crate) classifier: Arc<ValueClassifier>,
+    /// Filled in order and never changed, so that executions take no lock.
+    pub(crate) classes: Box<[OnceLock<Box<(ValueClass, Choice)>>; MAX_CLASSES]>,
+    /// The choice for the previous execution: the position of a class, or one of the constants below.
+    pub(crate) last: AtomicUsize,
+}
+
+const LAST_GENERIC: usize = MAX_CLASSES;
+
+const LAST_CUSTOM: usize = MAX_CLASSES + 1;
+
+const NEVER_RUN: usize = MAX_CLASSES + 2;
+
+/// The plan for some values.
+#[derive(Clone)]
+pub(crate) enum Choice {
+    Generic,
+    Class(Arc<CachedPlan>),
+    Custom,
+}
+
+impl Variants {
+    /// `None` if the generic plan suits all values.
+    pub fn of(generic: &CachedPlan, bound: Bound) -> Option<Self> {
+        let classifier = generic.planned.classifier.clone()?;
+        let is_small = generic.small && (generic.planned.plan.has_point_shape() || !classifier.has_large_classes());
+        (bound.needs_values || !is_small).then(|| Self {
+            bound,
+            classifier,
+            classes: Box::default(),
+            last: AtomicUsize::new(NEVER_RUN),
+        })
+    }
+
+    pub fn classes(&self) -> impl Iterator<Item = &(ValueClass, Choice)> {
+        self.classes.iter().map_while(|slot| slot.get().map(|class| &**class))
+    }
+
+    pub fn last(&self) -> Option<Choice> {
+        match self.last.load(Ordering::Acquire) {
+            NEVER_RUN => None,
+            LAST_GENERIC => Some(Choice::Generic),
+            LAST_CUSTOM => Some(Choice::Custom),
+            position => self.classes[position].get().map(|class| class.1.clone()),
+        }
+    }
+
+    pub fn set_last(&self, choice: &Choice) {
+        let last = match choice {
+            Choice::Generic => LAST_GENERIC,
+            Choice::Custom => LAST_CUSTOM,
+            Choice::Class(plan) => self
+                .classes()
+                .position(|(_, kept)| matches!(kept, Choice::Class(kept) if Arc::ptr_eq(kept, plan)))
+                .unwrap_or(LAST_CUSTOM),
+        };
+        // A store would take the cache line from the other sessions.
+        if self.last.load(Ordering::Relaxed) != last {
+            self.last.store(last, Ordering::Release);
+        }
+    }
+
+    /// The estimated memory of the class plans.
+    pub fn bytes(&self) -> usize {
+        self.classes().map(|(_, choice)| if let Choice::Class(plan) = choice { plan.bytes } else { 0 }).sum()
+    }
+}

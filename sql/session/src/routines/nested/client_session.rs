@@ -1,0 +1,39 @@
+//! [`ClientSession`]: the calls that a DO or CALL of the client makes to the client's session.
+
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::ParsedStatement;
+
+use super::NestedRows;
+use crate::plans::nested_statement::Parameters;
+use crate::plans::prepared::NamedStatement;
+use crate::runner::Runner;
+
+/// The session as a routine uses it. The session stands above the routines, so `callbacks` implements this trait.
+pub(crate) trait ClientSession: Send {
+    /// The runner of the transaction, which is begun if there is none. The modes of the transaction are fixed from then on.
+    fn runner(&mut self) -> Result<&Runner>;
+
+    /// The runner of the transaction, if statements can run in one.
+    fn current_runner(&self) -> Option<&Runner>;
+
+    /// Whether a statement runs in a transaction block, explicit or implicit.
+    fn is_in_block(&self, parsed: &ParsedStatement) -> bool;
+
+    /// The number of savepoints, including those of blocks with exception handlers.
+    fn savepoints(&self) -> usize;
+
+    /// Notes that a block with exception handlers begins (1) or ends (-1).
+    fn count_subtransaction(&mut self, change: isize);
+
+    /// Commits or rolls back, and begins the next transaction, with the same modes if `chain`.
+    fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()>;
+
+    /// The statement that PREPARE or the protocol has made under a name.
+    fn named_statement(&self, name: &str) -> Result<NamedStatement>;
+
+    /// Captures the rows of `pg_prepared_statements` and `pg_cursors`.
+    fn list_for_views(&self);
+
+    /// Runs a utility statement as if the client had sent it.
+    fn run_for_routine(&mut self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows>;
+}

@@ -1,0 +1,343 @@
+//! Nested statements: those that the body of a routine or of a DO block runs.
+//!
+//! Each call has one [`Nested`]. Its statements are planned once and kept as [`NestedStatement`]s; variables are their parameters.
+//! A call that no running statement surrounds, a DO or CALL of the client, also has the session. Only there can a transaction end.
+
+pub(crate) mod call;
+mod check;
+pub(crate) mod client_session;
+mod cursor;
+mod host;
+pub(crate) mod procedural;
+mod transaction;
+pub(crate) mod utility;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Statement;
+use alluvium_catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
+use alluvium_executor::Execution;
+use alluvium_planner::StatementKind;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+
+use self::client_session::ClientSession;
+use crate::context::lifecycle::Savepoint;
+use crate::monitoring::statement_statistics::Shaped;
+use crate::plans::dependencies::PlanEnvironment;
+use crate::plans::kinds::is_plannable;
+use crate::plans::nested_statement::NestedStatement;
+use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::source::Source;
+use crate::runner::Runner;
+use crate::runner::cursors::Fetching;
+use crate::runner::timing::NestedTiming;
+
+/// The data that nested statements see.
+#[derive(Clone)]
+pub(crate) enum Snapshot {
+    /// Each statement has its own, and may write: VOLATILE.
+    PerStatement,
+    /// That of the calling statement, if there is one. Nothing may be written: STABLE and IMMUTABLE.
+    Caller(Option<Statement>),
+}
+
+/// The result of a nested statement. A query runs as its rows are read; any other statement has finished.
+pub(crate) struct NestedRows {
+    /// `None` if the statement returns no rows.
+    pub columns: Option<Arc<[OutputColumn]>>,
+    rows: Rows,
+    timing: Option<Box<NestedTiming>>,
+}
+
+enum Rows {
+    /// With the tables that the query keeps in use.
+    Plan {
+        source: Source,
+        _tables: Option<Arc<[Oid]>>,
+    },
+    Fetch(Fetching),
+    Loop {
+        fetching: Fetching,
+        _pin: cursor::Pin,
+    },
+    /// With the number of rows that the statement has processed.
+    Listed(VecDeque<Row>, Option<u64>),
+}
+
+impl NestedRows {
+    fn new(columns: Option<Arc<[OutputColumn]>>, rows: Rows) -> Self {
+        Self { columns, rows, timing: None }
+    }
+
+    /// Rows that exist already.
+    pub fn listed(columns: Option<Arc<[OutputColumn]>>, rows: Vec<Row>) -> Self {
+        Self::new(columns, Rows::Listed(rows.into(), None))
+    }
+
+    /// The result of a statement that returns no rows, and has processed `count` of them.
+    pub fn done(count: Option<u64>) -> Self {
+        Self::new(None, Rows::Listed(VecDeque::new(), count))
+    }
+
+    pub fn of(columns: Option<Arc<[OutputColumn]>>, source: Source) -> Self {
+        Self::new(columns, Rows::Plan { source, _tables: None })
+    }
+
+    /// Puts the next row into `row`; false at the end.
+    pub fn next(&mut self, row: &mut Row) -> Result<bool> {
+        let has_row = NestedTiming::measure(&mut self.timing, || match &mut self.rows {
+            Rows::Plan { source, .. } => source.next(row),
+            Rows::Fetch(fetching) | Rows::Loop { fetching, .. } => fetching.next(row),
+            Rows::Listed(rows, _) => Ok(rows.pop_front().map(|next| *row = next).is_some()),
+        })?;
+        if has_row
+            && self.timing.is_some()
+            && self.rows_affected().is_none()
+            && let Some(timing) = &mut self.timing
+        {
+            timing.call.rows += 1;
+        }
+        Ok(has_row)
+    }
+
+    /// The rows that the statement has changed or processed, if these are not the rows that it returns.
+    pub fn rows_affected(&self) -> Option<u64> {
+        match &self.rows {
+            Rows::Plan { source, .. } => source.rows_affected(),
+            Rows::Fetch(_) | Rows::Loop { .. } => None,
+            Rows::Listed(_, count) => *count,
+        }
+    }
+}
+
+/// The environment of the statements of one call.
+pub(crate) struct Nested<'s> {
+    pub runner: Runner,
+    /// Follows the settings and the catalog: see [`Nested::refresh`].
+    pub eval: Arc<EvalContext>,
+    snapshot: Snapshot,
+    session: Option<&'s mut (dyn ClientSession + 'static)>,
+    /// Whether the callers allow COMMIT and ROLLBACK.
+    may_commit: bool,
+    /// Whether the running statement, such as EXECUTE, forbids them to the procedure that it calls.
+    forbids_commit: bool,
+    /// Those of the running blocks with exception handlers, innermost last.
+    subtransactions: Vec<Savepoint>,
+    /// The count of changes to the settings, and the catalog, that `eval` was made for.
+    seen: (u64, Option<Arc<Catalog>>),
+    /// Counts the changes of `eval`.
+    generation: u64,
+    /// The environment of plans, once it has been asked for in this generation.
+    environment: Option<Arc<PlanEnvironment>>,
+}
+
+impl Nested<'static> {
+    /// For a routine that a running statement calls.
+    pub fn new(runner: Runner, caller: &EvalContext, snapshot: Snapshot) -> Self {
+        Self::with_session(runner, caller.statement_timestamp_us, snapshot, None)
+    }
+}
+
+impl<'s> Nested<'s> {
+    fn with_session(
+        runner: Runner,
+        started_us: i64,
+        snapshot: Snapshot,
+        session: Option<&'s mut (dyn ClientSession + 'static)>,
+    ) -> Self {
+        let seen = (runner.context.settings().changes(), runner.context.catalog().ok());
+        let eval = eval_context(&runner, started_us, &snapshot);
+        Self {
+            runner,
+            eval,
+            snapshot,
+            session,
+            may_commit: false,
+            forbids_commit: false,
+            environment: None,
+            subtransactions: Vec::new(),
+            seen,
+            generation: 0,
+        }
+    }
+
+    /// For a DO or CALL of the client. Outside a transaction block it may end the transaction.
+    pub fn in_session(session: &'s mut (dyn ClientSession + 'static), parsed: &ParsedStatement) -> Result<Self> {
+        let (runner, may_commit) = (session.runner()?.clone(), !session.is_in_block(parsed));
+        let now = runner.context.eval_context();
+        // Outside a block, the statement and its transaction begin together.
+        let started_us = if may_commit { now.transaction_timestamp_us } else { now.statement_timestamp_us };
+        Ok(Self { may_commit, ..Self::with_session(runner, started_us, Snapshot::PerStatement, Some(session)) })
+    }
+
+    /// For a DO or CALL among these statements. Call [`Nested::refresh`] when it has ended.
+    pub fn inner(&mut self, may_commit: bool) -> Nested<'_> {
+        let may_commit = may_commit && self.may_commit && !self.forbids_commit;
+        let (runner, started_us) = (self.runner.clone(), self.eval.statement_timestamp_us);
+        let inner = Nested::with_session(runner, started_us, self.snapshot.clone(), self.session.as_deref_mut());
+        Nested { may_commit, ..inner }
+    }
+
+    /// Follows what nested code has done to the transaction, the settings and the catalog.
+    pub fn refresh(&mut self) {
+        let mut changed = false;
+        if let Some(runner) = self.session.as_ref().and_then(|session| session.current_runner())
+            && !Arc::ptr_eq(&runner.transaction, &self.runner.transaction)
+        {
+            (self.runner, changed) = (runner.clone(), true);
+        }
+        let context = &self.runner.context;
+        let now = (context.settings().changes(), context.catalog().ok());
+        if changed || now.0 != self.seen.0 || now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr) {
+            self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
+            (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
+        }
+    }
+
+    /// The statement as it was last prepared; `again` prepares it anew.
+    fn prepare(&self, statement: &NestedStatement, again: bool) -> Result<Arc<Prepared>> {
+        if let Some(prepared) = statement.prepared.lock().as_ref().filter(|_| !again) {
+            return Ok(prepared.clone());
+        }
+        let values = Arc::from([]);
+        let prepared = Arc::new(self.runner.prepare_with(statement.parsed.clone(), statement.parameters(&values))?);
+        *statement.prepared.lock() = Some(prepared.clone());
+        Ok(prepared)
+    }
+
+    /// The generic plan of a query or data change, for the catalog as it is now.
+    pub fn generic_plan(&self, statement: &NestedStatement) -> Result<Arc<CachedPlan>> {
+        let context = &self.runner.context;
+        let mut again = false;
+        loop {
+            let prepared = self.prepare(statement, again)?;
+            if let Some(plan) = context.generic_plan(&prepared, &context.catalog()?) {
+                return Ok(plan);
+            }
+            context.interrupt.check()?;
+            again = true;
+        }
+    }
+
+    /// The result columns of a query or data change, without running it. `None` without RETURNING, and for other statements.
+    pub fn columns(&self, statement: &NestedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
+        if is_plannable(&statement.parsed.ast) { Ok(self.generic_plan(statement)?.columns()) } else { Ok(None) }
+    }
+
+    /// Starts any statement.
+    pub fn run(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
+        self.timed(statement, |nested| nested.run_untimed(statement, values))
+    }
+
+    /// Starts a statement by `start`, and has it counted in `pg_stat_statements` if nested ones are.
+    #[inline]
+    fn timed(
+        &mut self,
+        statement: &NestedStatement,
+        start: impl FnOnce(&mut Self) -> Result<NestedRows>,
+    ) -> Result<NestedRows> {
+        let shaped = || statement.shaped.get_or_init(|| Shaped::new(&statement.parsed.text)).clone();
+        let mut timing = NestedTiming::new(&self.runner.context, shaped);
+        let mut rows = NestedTiming::measure(&mut timing, || start(self))?;
+        if let Some(mut timing) = timing {
+            timing.call.rows = rows.rows_affected().unwrap_or(0);
+            rows.timing = Some(timing);
+        }
+        Ok(rows)
+    }
+
+    fn run_untimed(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
+        alluvium_base::stack::check()?;
+        if !is_plannable(&statement.parsed.ast) {
+            let rows = self.run_utility(statement, &values);
+            self.refresh();
+            return rows;
+        }
+        self.note_started()?;
+        let mut again = false;
+        let (prepared, plan) = loop {
+            let prepared = self.prepare(statement, again)?;
+            match self.runner.locked_plan_if_same(&prepared, &values)? {
+                Some(plan) => break (prepared, plan),
+                None => again = true,
+            }
+        };
+        // The statement may have waited for the lock of a table that another transaction has changed.
+        self.refresh();
+        Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
+    }
+
+    /// Notes the prepared statements and portals of the session, if a plan reads them.
+    fn list_session(&self, plan: &CachedPlan) -> Result<()> {
+        if plan.lists_session {
+            match &self.session {
+                Some(session) => session.list_for_views(),
+                None if plan.planned.relations.contains(&PREPARED_STATEMENTS_VIEW) => {
+                    return Err(SqlError::unsupported("pg_prepared_statements in a function"));
+                }
+                None => self.runner.context.statement.listed.lock().1.clear(),
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a plan whose tables are locked.
+    fn start(&mut self, plan: &CachedPlan, values: Arc<[Datum]>) -> Result<Rows> {
+        self.list_session(plan)?;
+        let (runner, eval) = (&self.runner, self.eval.clone());
+        let source = match &self.snapshot {
+            Snapshot::Caller(_) if plan.planned.writes => {
+                let locks = plan.planned.kind == StatementKind::Select && !plan.compiled.writes_rows();
+                return Err(not_volatile(if locks { "SELECT FOR UPDATE" } else { plan.tag() }));
+            }
+            Snapshot::Caller(Some(statement)) => {
+                let context = runner.exec_context(statement.clone(), values, eval)?;
+                Source::Execution(Execution::open(plan.compiled.clone(), context)?)
+            }
+            _ => runner.start(plan, values, eval)?,
+        };
+        let reads = matches!(source, Source::Execution(_)) && !plan.planned.tables.is_empty();
+        Ok(Rows::Plan { _tables: reads.then(|| runner.use_tables_of(plan)), source })
+    }
+
+    /// Marks the beginning of a block with exception handlers.
+    pub fn begin_subtransaction(&mut self) {
+        self.subtransactions.push(self.runner.context.savepoint());
+        if let Some(session) = &mut self.session {
+            session.count_subtransaction(1);
+        }
+    }
+
+    /// Ends the innermost subtransaction. Unless it is kept, its work is undone and its cursors are closed.
+    pub fn end_subtransaction(&mut self, keep: bool) {
+        let savepoint = self.subtransactions.pop().expect("every subtransaction that ends has begun");
+        if let Some(session) = &mut self.session {
+            session.count_subtransaction(-1);
+        }
+        if !keep {
+            self.runner.context.rollback_to(&savepoint);
+            self.refresh();
+        }
+        self.runner.context.release(&savepoint);
+    }
+}
+
+/// The context of expressions now, within a statement of the client that began at `started_us`.
+fn eval_context(runner: &Runner, started_us: i64, snapshot: &Snapshot) -> Arc<EvalContext> {
+    let mut eval = runner.context.eval_context();
+    let context = Arc::make_mut(&mut eval);
+    context.statement_timestamp_us = started_us;
+    if let Snapshot::Caller(statement) = snapshot {
+        context.statement.clone_from(statement);
+    }
+    eval
+}
+
+fn not_volatile(command: &str) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{command} is not allowed in a non-volatile function"))
+}

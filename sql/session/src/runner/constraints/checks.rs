@@ -1,0 +1,254 @@
+//! [`Checks`]: the runner of the [events](alluvium_executor::events) that belong to constraints, and the end of a statement.
+//!
+//! A check looks at the tables as they are when it is made. It takes its locks then, and not before.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
+use alluvium_executor::Window;
+use alluvium_executor::events::{
+    Event, EventPosition, Reference, ReferringRow, StatementEvents, TakenKey, load_for_checks,
+};
+use alluvium_executor::table::{ForeignKeyAccess, WrittenKey};
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
+
+use super::foreign_keys::ActionState;
+use super::unique_checks::UniqueChecks;
+use crate::features::deferred::series_of;
+use crate::runner::Runner;
+
+/// The number of referenced keys that are remembered, so that each of them is locked only once.
+const MAX_FOUND_KEYS: usize = 10_000;
+
+/// The state that consecutive checks share.
+///
+/// Events run in *rounds*. A round has the events that were queued when it began, and those that they add make the next one.
+pub(crate) struct Checks<'a> {
+    runner: &'a Runner,
+    eval: Arc<EvalContext>,
+    unique: UniqueChecks<'a>,
+    actions: ActionState,
+    /// Referenced keys that have been found and locked since the transaction's last write, each with its constraint.
+    found_keys: HashSet<(Oid, Vec<u8>)>,
+    /// Whether other statements may have changed the constraints since the events were queued.
+    may_be_outdated: bool,
+    window: Window,
+}
+
+impl<'a> Checks<'a> {
+    pub(crate) fn new(runner: &'a Runner) -> Self {
+        Self {
+            runner,
+            eval: runner.context.eval_context(),
+            unique: UniqueChecks::new(runner),
+            actions: ActionState::default(),
+            found_keys: HashSet::new(),
+            may_be_outdated: false,
+            window: Window::new(false),
+        }
+    }
+
+    /// Begins a round. Its checks must see the commits that came before its writes.
+    pub(crate) fn begin_round(&mut self) {
+        self.unique.begin_round();
+        self.actions.has_seen_newest = false;
+    }
+
+    /// To be called before statements of the user run, and if they have run since the events were queued.
+    pub(crate) fn note_other_statements(&mut self) {
+        self.unique.release();
+        self.found_keys.clear();
+        self.may_be_outdated = true;
+    }
+
+    /// To be called before each event. `coming` gives so many events from that one on, and their pages are loaded.
+    pub(crate) fn read_ahead(&mut self, coming: impl FnOnce(usize) -> Result<Vec<Event>>) -> Result<()> {
+        let store = &*self.runner.context.server.store;
+        let Some(count) = self.window.advance(store) else { return Ok(()) };
+        let events = coming(count)?;
+        if events.len() < 2 {
+            return Ok(());
+        }
+        let statement = self.runner.transaction.begin_query()?;
+        self.unique.load(&statement, &events)?;
+        self.window.cover(load_for_checks(&events, &statement, store.batch_pages(), &self.eval)?);
+        Ok(())
+    }
+
+    /// 23505 or 23P01 if two rows conflict on a key.
+    pub(crate) fn check_unique(&mut self, key: &WrittenKey) -> Result<()> {
+        self.unique.check(key)
+    }
+
+    /// Locks the row that a written row refers to. 23503 if there is none. A row that has been deleted or updated since locks nothing.
+    pub(crate) fn check_reference(&mut self, reference: &Reference) -> Result<()> {
+        let Some(constraint) = self.present(&reference.constraint)? else { return Ok(()) };
+        let runner = self.runner;
+        let transaction = &runner.transaction;
+        let row = reference.referring_row(constraint.child(), &**transaction)?;
+        if row == ReferringRow::Superseded {
+            return Ok(());
+        }
+        let values = reference.referenced_values(&self.eval).ok_or_else(|| reference.violation(&self.eval))?;
+        let key = TakenKey { constraint, is_new_reference: true, old: values, new: None };
+        if !key.constraint.constraint().has_period {
+            let bytes = key.constraint.key_of_values(&key.old)?.ok_or_else(|| reference.violation(&self.eval))?;
+            let name = (key.constraint.constraint().oid, bytes);
+            let place = runner.place(&key, &name.1, &self.eval)?;
+            if self.found_keys.contains(&name) {
+                place.count_repeated_search(&**transaction);
+                return Ok(());
+            }
+            if place.lock_later(transaction)? {
+                drop(place);
+                if self.found_keys.len() < MAX_FOUND_KEYS {
+                    self.found_keys.insert(name);
+                }
+                return Ok(());
+            }
+            if row == ReferringRow::Current {
+                place.check_concurrent_removal(&**transaction)?;
+                return Err(reference.violation(&self.eval));
+            }
+        }
+        // The row may have been removed together with its parent, so the check fails only if a row still refers to the key.
+        self.unique.release();
+        runner.follow_key(&key, ForeignKeyAction::NoAction, &self.eval, &mut self.actions)
+    }
+
+    /// Takes the action for a removed key. `events` is the statement's queue, to which the action adds. A deferred event has none.
+    pub(crate) fn act(&mut self, key: TakenKey, events: &mut Option<Box<StatementEvents>>) -> Result<()> {
+        // An event keeps the action that it was queued with.
+        let action = key.action();
+        let Some(constraint) = self.present(&key.constraint)? else { return Ok(()) };
+        let key = TakenKey { constraint, ..key };
+        self.unique.release();
+        self.found_keys.clear();
+        self.actions.events = events.take();
+        self.runner.follow_key(&key, action, &self.eval, &mut self.actions)?;
+        if action == ForeignKeyAction::SetDefault {
+            // Rows that had the default before have it still, and the default may be the key that is gone.
+            self.runner.follow_key(&key, ForeignKeyAction::NoAction, &self.eval, &mut self.actions)?;
+        }
+        *events = self.actions.events.take();
+        Ok(())
+    }
+
+    /// A foreign key as it is now. `None` if it has been dropped, or validated for all rows.
+    fn present(&self, known: &Arc<ForeignKeyAccess>) -> Result<Option<Arc<ForeignKeyAccess>>> {
+        if !self.may_be_outdated {
+            return Ok(Some(known.clone()));
+        }
+        let catalog = self.runner.context.catalog()?;
+        let Some(child) = catalog.table(known.child().oid) else { return Ok(None) };
+        let Some(key) = child.foreign_keys.iter().find(|key| key.oid == known.constraint().oid) else {
+            return Ok(None);
+        };
+        let Some(parent) = catalog.table(key.parent) else { return Ok(None) };
+        // Every row that was written under a deferred constraint comes here, and its tables have seldom changed.
+        if Arc::ptr_eq(child, known.child()) && Arc::ptr_eq(parent, known.parent()) {
+            return Ok(Some(known.clone()));
+        }
+        let present = ForeignKeyAccess::new(key, child, parent, &self.eval)?;
+        // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
+        let is_text =
+            |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
+        let converted = |(old, new): (DataType, DataType)| !(old.same_type(new) || is_text(old) && is_text(new));
+        let is_validated = known.parent_types().zip(present.parent_types()).any(converted);
+        Ok((!is_validated).then(|| Arc::new(present)))
+    }
+}
+
+/// Whether an event is an action that changes rows or RESTRICT. Those are never deferred, whatever their constraint says.
+fn is_immediate_action(event: &Event) -> bool {
+    matches!(event, Event::RemovedKey(key) if key.action() != ForeignKeyAction::NoAction)
+}
+
+impl Runner {
+    /// Runs the events of a statement that has written all its rows, or defers them. An error is an error of that statement.
+    pub(crate) fn run_events(&self, events: Box<StatementEvents>) -> Result<()> {
+        let mut queue = Some(events);
+        let mut checks = Checks::new(self);
+        let mut position = EventPosition::default();
+        loop {
+            let events = queue.as_mut().expect("an action gives the queue back");
+            checks.begin_round();
+            if let Some(exclusions) = events.take_exclusions() {
+                let mut position = EventPosition::default();
+                while position.count() < exclusions.count() {
+                    checks.read_ahead(|count| exclusions.coming(&position, count))?;
+                    if let Some(Event::Unique(key)) = exclusions.next(&mut position)? {
+                        checks.check_unique(&key)?;
+                    }
+                }
+            }
+            let end = events.log().count();
+            if position.count() == end {
+                return Ok(());
+            }
+            // The queued rows have the columns that their tables have now.
+            let _in_use = events.tables().next().is_some().then(|| self.context.statement.use_tables(events.tables()));
+            let deferred = self.defer_round(events, position.count())?;
+            while position.count() < end {
+                self.context.interrupt.check()?;
+                let events = queue.as_mut().expect("an action gives the queue back");
+                checks.read_ahead(|count| events.log().coming(&position, count))?;
+                let event = events.log().next(&mut position)?.expect("the round ends within the log");
+                let is_deferred = !is_immediate_action(&event) && deferred.contains(&series_of(&event));
+                match event {
+                    Event::Trigger(queued) if is_deferred => events.take_trigger(&queued, |_| Ok(()))?,
+                    _ if is_deferred => {}
+                    Event::Trigger(queued) => events.take_trigger(&queued, |call| {
+                        checks.note_other_statements();
+                        self.call_trigger(call).map(drop)
+                    })?,
+                    Event::Reference(reference) => checks.check_reference(&reference)?,
+                    Event::RemovedKey(key) => checks.act(key, &mut queue)?,
+                    Event::Unique(key) => {
+                        checks.check_unique(&key).map_err(|error| self.explain_conflict(&key, error))?
+                    }
+                }
+            }
+        }
+    }
+
+    /// Moves the deferred ones among the events from `first` on to the transaction's log, and returns their [series](series_of).
+    /// As in PostgreSQL, that precedes the round, so they come before the events of the statements that its triggers run.
+    fn defer_round(&self, events: &StatementEvents, first: usize) -> Result<Vec<Oid>> {
+        let mut deferred = Vec::new();
+        let mut position = EventPosition::after(first);
+        while let Some(event) = events.log().next(&mut position)? {
+            self.context.interrupt.check()?;
+            let defers = |oid: Oid, deferral: Deferral| {
+                deferral.is_deferrable() && self.context.deferred().defers(oid, deferral)
+            };
+            let series = series_of(&event);
+            let is_deferred = match &event {
+                _ if is_immediate_action(&event) => false,
+                Event::Reference(Reference { constraint, .. }) | Event::RemovedKey(TakenKey { constraint, .. }) => {
+                    defers(series, constraint.constraint().deferral)
+                }
+                Event::Trigger(queued) => events
+                    .definition(queued)?
+                    .constraint
+                    .is_some_and(|constraint| defers(constraint.oid, constraint.deferral)),
+                Event::Unique(key) => self.defers_unique(key)?,
+            };
+            if !is_deferred {
+                continue;
+            }
+            // A deferred event runs functions of the table's owner. The keys that a security-restricted operation defers run none.
+            if !matches!(event, Event::Unique(_)) {
+                self.context.require_unrestricted("fire deferred trigger")?;
+            }
+            if !deferred.contains(&series) {
+                deferred.push(series);
+            }
+            self.defer(event)?;
+        }
+        Ok(deferred)
+    }
+}

@@ -1,0 +1,189 @@
+//! SQL cursors: DECLARE, FETCH, MOVE, CLOSE. Portals of the protocol can be read by SQL, too.
+//!
+//! A cursor keeps its statement open and runs only as far as rows are asked for. It sees its own snapshot, and what the
+//! transaction wrote before it was declared.
+//!
+//! Rows that have been passed can be asked for again, unless NO SCROLL was said; without SCROLL only as long as they fit into
+//! `work_mem`. A cursor WITH HOLD runs to its end when its transaction commits, and keeps its rows.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::{Execution, Keep};
+use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
+
+use super::Runner;
+use crate::features::cursors::rows::{CursorRows, Walk};
+use crate::features::cursors::{Cursor, cannot_run};
+use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
+use crate::plans::source::Source;
+
+/// The name and the options of a new cursor.
+#[derive(Default)]
+pub(crate) struct CursorOptions {
+    pub name: String,
+    pub scroll: Option<bool>,
+    pub hold: bool,
+    pub binary: bool,
+    /// Its text, as `pg_cursors` shows it.
+    pub statement: String,
+}
+
+/// A FETCH or MOVE that is going on.
+pub(crate) struct Fetching {
+    pub cursor: Arc<Mutex<CursorRows>>,
+    pub walk: Walk,
+    /// MOVE: rows are counted only.
+    pub moves: bool,
+    pub(crate) name: String,
+}
+
+impl Fetching {
+    pub fn of(cursor: &Cursor, direction: FetchDirection, moves: bool, eval: &Arc<EvalContext>) -> Result<Self> {
+        cursor.lock()?.follow_settings(eval);
+        Ok(Self { cursor: cursor.rows.clone(), walk: walk(direction), moves, name: cursor.name.clone() })
+    }
+
+    /// Puts the next row into `row`; false at the end.
+    pub fn next(&mut self, row: &mut Row) -> Result<bool> {
+        self.cursor.try_lock().ok_or_else(|| cannot_run(&self.name))?.step(&mut self.walk, row)
+    }
+}
+
+impl Runner {
+    /// DECLARE … CURSOR FOR query.
+    pub(crate) fn declare_cursor(
+        &self,
+        declare: &DeclareCursor,
+        parsed: &ParsedStatement,
+        parameters: Parameters<'_>,
+    ) -> Result<()> {
+        check_options(declare)?;
+        if declare.hold {
+            self.context.require_unrestricted("create a cursor WITH HOLD")?;
+        }
+        let DeclareCursor { scroll, hold, binary, .. } = *declare;
+        let (name, statement) = (declare.name.name.clone(), parsed.source.to_string());
+        let options = CursorOptions { name, scroll, hold, binary, statement };
+        let query = parsed.part(Dml::Query(declare.query.clone()));
+        let planned = self.prepare_cursor(&query, parameters)?;
+        self.open_cursor(options, &planned, parameters.values.clone(), self.context.eval_context()).map(drop)
+    }
+
+    /// Plans the statement of a cursor, with the key of its table's rows where WHERE CURRENT OF can use it.
+    pub(crate) fn prepare_cursor(&self, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<CursorQuery> {
+        let query = match &parsed.ast {
+            Statement::Dml(Dml::Query(query)) => Some(query),
+            _ => None,
+        };
+        let locks_rows = query.is_some_and(|query| !query.locking.is_empty());
+        let keyed = query.and_then(|query| self.with_key(query)).and_then(|(keyed, table)| {
+            // Aggregates, for one, do not go with a key.
+            Some((self.prepare_with(parsed.part(Dml::Query(keyed)), parameters).ok()?, Some(table)))
+        });
+        let (prepared, table) = match keyed {
+            Some(keyed) => keyed,
+            None => (self.prepare_with(parsed.clone(), parameters)?, None),
+        };
+        Ok(CursorQuery { prepared: Arc::new(prepared), table, locks_rows })
+    }
+
+    /// Starts a query as a cursor of the session.
+    pub(crate) fn open_cursor(
+        &self,
+        options: CursorOptions,
+        query: &CursorQuery,
+        values: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+    ) -> Result<Arc<Cursor>> {
+        let CursorOptions { name, scroll, hold, binary, statement } = options;
+        let (context, prepared, mut table) = (&self.context, query.prepared.clone(), query.table.clone());
+        if context.connection.cursors.get(&name).is_some() {
+            return Err(duplicate_cursor(&name));
+        }
+        let keep = match scroll {
+            Some(true) => Keep::All,
+            Some(false) => Keep::Nothing,
+            None => Keep::UpTo(context.settings().typed().work_mem_bytes),
+        };
+        let plan = self.locked_plan(&prepared, &values)?;
+        let source = match &eval.statement {
+            // A STABLE routine reads through its caller's statement, which the cursor may outlive.
+            Some(caller) => {
+                let context = self.exec_context(caller.clone(), values, eval.clone())?;
+                Source::Execution(Execution::open(plan.compiled.clone(), context)?.owning(caller.hold()?))
+            }
+            None => self.start(&plan, values, eval.clone())?,
+        };
+        let mut tables = None;
+        if let Source::Execution(execution) = &source {
+            execution.statement().fix_snapshot()?;
+            tables = Some(self.use_tables_of(&plan));
+            if let Some(table) = &mut table {
+                table.mark = execution.statement().mark_cursor(query.locks_rows)?;
+            }
+        }
+        let key_columns = table.as_ref().map_or(0, CursorTable::key_columns);
+        let mut rows = CursorRows::new(source, 0, keep, eval, tables);
+        rows.key_columns = key_columns;
+        let columns = prepared.columns.as_deref().unwrap_or_default();
+        let cursor = Arc::new(Cursor {
+            columns: Arc::from(&columns[..columns.len() - key_columns]),
+            rows: Arc::new(Mutex::new(rows)),
+            made_us: (context.server.clock)(),
+            number: context.connection.cursors.mark(),
+            held: AtomicBool::new(false),
+            pinned: AtomicBool::new(false),
+            name,
+            prepared,
+            hold,
+            binary,
+            table,
+            statement,
+        });
+        context.connection.cursors.insert(cursor.clone());
+        Ok(cursor)
+    }
+}
+
+/// Refuses a query that writes, and options that contradict FOR UPDATE.
+fn check_options(declare: &DeclareCursor) -> Result<()> {
+    if declare.query.modifies_data() {
+        let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let Some(lock) = declare.query.locking.first() else { return Ok(()) };
+    let (option, detail) = match declare {
+        DeclareCursor { hold: true, .. } => ("CURSOR WITH HOLD", "Holdable cursors must be READ ONLY."),
+        DeclareCursor { scroll: Some(true), .. } => ("SCROLL CURSOR", "Scrollable cursors must be READ ONLY."),
+        DeclareCursor { insensitive: true, .. } => ("INSENSITIVE CURSOR", "Insensitive cursors must be READ ONLY."),
+        _ => return Ok(()),
+    };
+    let message = format!("DECLARE {option} ... {} is not supported", lock.strength.clause());
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+}
+
+pub(crate) fn duplicate_cursor(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
+}
+
+/// A negative count goes the other way, and none at all asks for the row that the cursor is on.
+pub(crate) fn walk(direction: FetchDirection) -> Walk {
+    let forward = |count: i64| match count {
+        0 => Walk::Relative(0),
+        1.. => Walk::Forward(count.unsigned_abs()),
+        _ => Walk::Backward(count.unsigned_abs()),
+    };
+    match direction {
+        FetchDirection::Forward(count) => forward(count.into()),
+        FetchDirection::Backward(count) => forward(-i64::from(count)),
+        FetchDirection::ForwardAll => Walk::Forward(u64::MAX),
+        FetchDirection::BackwardAll => Walk::Backward(u64::MAX),
+        FetchDirection::Absolute(row) => Walk::Absolute(row.into()),
+        FetchDirection::Relative(distance) => Walk::Relative(distance.into()),
+    }
+}

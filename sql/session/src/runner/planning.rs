@@ -1,0 +1,340 @@
+//! Planning: the choice of a prepared statement's plan, and the locks of its tables.
+//!
+//! Every statement has a generic plan, which knows no values of parameters. `variants` decides whether an execution runs another.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::Catalog;
+use alluvium_executor::engine::Engine;
+use alluvium_planner::binder::{VariableScope, Variables};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{OtherEngine, PlanContext, PlannedStatement};
+use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
+use alluvium_types::{DataType, Datum};
+
+use super::Runner;
+use crate::context::SessionContext;
+use crate::plans::cache::KeyRef;
+use crate::plans::dependencies::PlanDependencies;
+use crate::plans::kinds::dml_of;
+use crate::plans::nested_statement::Parameters;
+use crate::plans::prepared::{CachedPlan, Prepared, hinted_types, oids};
+use crate::plans::table_sizes::TableSizes;
+use crate::plans::variants::Variants;
+
+impl Runner {
+    /// Plans a query or a data change. `hints` are the known types of its parameters.
+    pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
+        self.prepare_as(parsed, hints, None, false)
+    }
+
+    /// Plans a query or a data change whose parameters are known.
+    pub(crate) fn prepare_with(&self, parsed: ParsedStatement, parameters: Parameters<'_>) -> Result<Prepared> {
+        let hints: Vec<_> = parameters.types.iter().copied().map(Some).collect();
+        self.prepare_as(parsed, &hints, parameters.variables.cloned(), false)
+    }
+
+    /// `unchecked`: neither privileges nor policies apply.
+    fn prepare_as(
+        &self,
+        parsed: ParsedStatement,
+        hints: &[Option<DataType>],
+        variables: Option<Arc<Variables>>,
+        unchecked: bool,
+    ) -> Result<Prepared> {
+        let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked)?;
+        let (parameters, columns, dependencies) =
+            (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
+        let prepared =
+            Prepared { parameters, columns, dependencies, variables, unchecked, ..Prepared::new(Some(parsed)) };
+        prepared.keep_plan(Arc::new(plan));
+        Ok(prepared)
+    }
+
+    /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
+    pub(crate) fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
+        let (types, environment) = (oids(types), self.context.environment());
+        let key = KeyRef { text, types: &types, internal: true, environment: &environment };
+        if let Some(prepared) = self.context.server.plans.get(key)
+            && prepared.still_means(&environment, &self.context.catalog()?)
+        {
+            return Ok(prepared);
+        }
+        let parsed = parse_internal(text)?;
+        let prepared =
+            Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
+        keep_known(&self.context, text, &types, true, &prepared);
+        Ok(prepared)
+    }
+
+    /// Plans a statement of the system's own, to which neither privileges nor policies apply. No other session gets its plan.
+    pub fn prepare_private(&self, text: &str, types: &[DataType]) -> Result<Prepared> {
+        let hints: Vec<_> = types.iter().copied().map(Some).collect();
+        self.prepare_as(parse_internal(text)?, &hints, None, true)
+    }
+
+    fn scan_methods(&self) -> ScanMethods {
+        self.context.settings().typed().scans
+    }
+
+    fn operator_methods(&self) -> OperatorMethods {
+        self.context.settings().typed().operators
+    }
+
+    fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
+        let used = self.context.settings().typed().columnar;
+        let engine = engine.as_deref().filter(|_| used != EngineUse::Off && !self.transaction.reads_history())?;
+        Some(OtherEngine { engine, used })
+    }
+
+    /// Calls `plan` with a context to which the sizes of tables, the planner's settings and the columnar engine have been added.
+    pub fn complete_context<T>(&self, context: PlanContext<'_>, plan: impl FnOnce(PlanContext<'_>) -> T) -> T {
+        let sizes = TableSizes::new(self.transaction.clone());
+        plan(PlanContext {
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&self.context.server.engine),
+            scans: self.scan_methods(),
+            operators: self.operator_methods(),
+            ..context
+        })
+    }
+
+    /// Binds and plans a statement without regard to its parameters' values.
+    pub(crate) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
+        self.make_plan_as(parsed, hints, None, false)
+    }
+
+    fn make_plan_as(
+        &self,
+        parsed: &ParsedStatement,
+        hints: &[Option<DataType>],
+        variables: Option<&Variables>,
+        unchecked: bool,
+    ) -> Result<CachedPlan> {
+        let (catalog, environment) = (self.repaired_catalog()?, self.context.environment());
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let eval = self.context.eval_context();
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &environment.search_path,
+            eval: Arc::clone(&eval).into(),
+            parameter_hints: hints,
+            variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+            operators: self.operator_methods(),
+        };
+        let held_bytes = alluvium_base::memory::held_bytes();
+        let (made, reads) = self.context.statement.observed(|| -> Result<_> {
+            let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
+            let bound = bind(dml_of(parsed)?, &context)?;
+            let again = (!bound.parameters.is_empty()).then(|| bound.clone());
+            Ok((alluvium_planner::plan_bound(bound, &context)?, again))
+        });
+        let (planned, bound) = made?;
+        let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
+        let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &eval)?;
+        plan.variants = bound.and_then(|bound| Variants::of(&plan, bound));
+        plan.sizes = sizes.guesses();
+        plan.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
+        self.context.server.plans.note_plan(plan.bytes);
+        Ok(plan)
+    }
+
+    /// The generic plan's statement, planned in another way.
+    pub(crate) fn make_variant(
+        &self,
+        prepared: &Prepared,
+        generic: &CachedPlan,
+        plan: impl FnOnce(&PlanContext<'_>) -> Result<PlannedStatement>,
+    ) -> Result<CachedPlan> {
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let eval = self.context.eval_context();
+        let context = PlanContext {
+            catalog: self.context.catalog()?,
+            search_path: &generic.dependencies.environment.search_path,
+            eval: Arc::clone(&eval).into(),
+            parameter_hints: &[],
+            variables: Default::default(),
+            source: prepared.source(),
+            row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+            operators: self.operator_methods(),
+        };
+        let held_bytes = alluvium_base::memory::held_bytes();
+        let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &eval)?;
+        (variant.custom, variant.bytes) = (true, alluvium_base::memory::held_bytes().saturating_sub(held_bytes));
+        Ok(variant)
+    }
+
+    /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
+    /// any more that it was prepared with.
+    fn choose_plan(
+        &self,
+        prepared: &Prepared,
+        values: &[Datum],
+        catalog: &Arc<Catalog>,
+    ) -> Result<Option<Arc<CachedPlan>>> {
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let transaction = &self.transaction;
+        let usable = self.context.generic_plan(prepared, catalog);
+        let generic = match usable.filter(|plan| plan.still_fits_sizes(&**transaction)) {
+            Some(plan) => plan,
+            None => {
+                let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+                let plan =
+                    Arc::new(self.make_plan_as(parsed, &hints, prepared.variables.as_deref(), prepared.unchecked)?);
+                if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
+                    return Ok(None);
+                }
+                prepared.keep_plan(plan.clone());
+                plan
+            }
+        };
+        self.choose_variant(prepared, generic, values).map(Some)
+    }
+
+    /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.
+    pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
+        self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
+    }
+
+    /// As [`Runner::locked_plan`]; `None` if the types of the result have changed.
+    pub(crate) fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
+        let transaction = &self.transaction;
+        self.context.pin_catalog(transaction)?;
+        let read_only = transaction.options().read_only;
+        loop {
+            let version = self.context.server.store.catalog_version();
+            let catalog = self.repaired_catalog()?;
+            let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
+            if read_only && plan.planned.writes && !writes_only_temporary(&plan.planned, &catalog) {
+                let message = format!("cannot execute {} in a read-only transaction", plan.tag());
+                return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+            }
+            if !prepared.unchecked {
+                catalog.require_access(self.context.role(), &plan.planned.access)?;
+            }
+            for &(table, mode) in &plan.planned.tables {
+                transaction.lock_table(
+                    self.context.lock_space | u64::from(table),
+                    mode,
+                    alluvium_base::store::WaitPolicy::Block,
+                )?;
+            }
+            for partitions in &plan.partitions {
+                partitions.for_each(values, &self.context.eval_context(), |table, mode| {
+                    transaction
+                        .lock_table(
+                            self.context.lock_space | u64::from(table),
+                            mode,
+                            alluvium_base::store::WaitPolicy::Block,
+                        )
+                        .map(drop)
+                })?;
+            }
+            if self.context.server.store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog)
+            {
+                return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
+            }
+        }
+    }
+
+    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
+    fn plan_for_snapshot(
+        &self,
+        prepared: &Prepared,
+        plan: Arc<CachedPlan>,
+        catalog: &Arc<Catalog>,
+    ) -> Result<Arc<CachedPlan>> {
+        // Referential actions read the newest rows.
+        if prepared.unchecked {
+            return Ok(plan);
+        }
+        let server = &self.context.server;
+        let adapted = plan.planned.adapt_to_snapshot(
+            &server.catalogs,
+            catalog,
+            &*self.transaction,
+            &self.context.connection.changes,
+        )?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+        let sizes = TableSizes::new(self.transaction.clone());
+        let eval = self.context.eval_context();
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &plan.dependencies.environment.search_path,
+            eval: Arc::clone(&eval).into(),
+            parameter_hints: &hints,
+            variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&server.engine),
+            scans: self.scan_methods(),
+            operators: self.operator_methods(),
+        };
+        CachedPlan::new(
+            alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)?,
+            plan.dependencies.clone(),
+            &eval,
+        )
+        .map(Arc::new)
+    }
+}
+
+fn parse_internal(text: &str) -> Result<ParsedStatement> {
+    alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))
+}
+
+/// The column names and types as described to the client.
+fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
+    columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
+}
+
+/// Puts a statement that has come before into the plan cache.
+pub(crate) fn keep_known(
+    context: &SessionContext,
+    text: &str,
+    types: &[u32],
+    internal: bool,
+    prepared: &Arc<Prepared>,
+) {
+    let always_the_same = match (&prepared.dependencies, &prepared.parsed) {
+        (Some(dependencies), _) => dependencies.may_be_shared() && !context.has_changed_catalog(),
+        (None, Some(parsed)) => matches!(
+            parsed.ast,
+            Statement::Transaction(
+                TransactionControl::Begin { .. }
+                    | TransactionControl::Commit { .. }
+                    | TransactionControl::Rollback { .. }
+            ) | Statement::Set(_)
+        ),
+        (None, None) => false,
+    };
+    let environment = context.environment();
+    let key = KeyRef { text, types, internal, environment: &environment };
+    let plans = &context.server.plans;
+    if always_the_same && plans.comes_again(key) {
+        plans.insert(key, prepared.clone());
+    }
+}
+
+/// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
+pub(crate) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
+    let written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
+    written.filter_map(|(oid, _)| catalog.relation_by_oid(*oid)).all(|found| catalog.is_temporary(found.schema()))
+}

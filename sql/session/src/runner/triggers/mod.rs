@@ -1,0 +1,42 @@
+//! Calls of trigger functions.
+
+mod builtin;
+pub(crate) mod event;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::{BuiltinTrigger, Function, Oid};
+use alluvium_executor::TriggerCall;
+use alluvium_types::Row;
+
+use super::Runner;
+use crate::context::frames::{FrameKind, RunningTrigger};
+
+/// The calls of user-defined trigger functions. Routines stand above the runner, so `callbacks` implements this trait.
+pub(crate) trait TriggerFunctions {
+    /// Calls the function of a trigger. Returns the row that a BEFORE or INSTEAD OF trigger has chosen.
+    fn call_trigger_function(&self, call: &TriggerCall<'_>) -> Result<Option<Row>>;
+
+    /// Calls the function of an event trigger with TG_EVENT and TG_TAG.
+    fn call_event_trigger_function(&self, function: &Function, event: [&str; 2]) -> Result<()>;
+}
+
+impl Runner {
+    /// Calls the function of a trigger.
+    pub(crate) fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
+        alluvium_base::stack::check()?;
+        self.context.interrupt.check()?;
+        let running = RunningTrigger::new(call.trigger, call.table.oid, call.transition.cloned());
+        let _frame = self.context.enter(FrameKind::Trigger(running));
+        match BuiltinTrigger::of(call.trigger.function) {
+            Some(function) => self.call_builtin_trigger(function, call),
+            None => self.context.with_formats_followed(call.eval, || self.call_trigger_function(call)),
+        }
+    }
+
+    /// Runs a referential action on a table. In PostgreSQL that is a trigger, and applications tell it by `pg_trigger_depth`.
+    pub(crate) fn as_internal_trigger<T>(&self, table: Oid, run: impl FnOnce() -> T) -> T {
+        let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None };
+        let _frame = self.context.enter(FrameKind::Trigger(running));
+        run()
+    }
+}

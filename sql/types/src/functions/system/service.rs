@@ -1,0 +1,31 @@
+//! [`ServiceRequest`]: the way from a built-in function or a system view to the service that implements it.
+//!
+//! The signatures and the OIDs of built-in objects are the same on every server, so they are declared in this crate and in the catalog.
+//! Their implementations may be in a service, which is a crate above the session. The service registers a handler for each type of
+//! request, and the session passes requests on without knowing their types.
+
+use std::any::Any;
+
+use alluvium_base::error::Result;
+
+use crate::Datum;
+use crate::functions::EvalContext;
+
+/// A request that a service of the server answers.
+pub trait ServiceRequest: Any {
+    /// The type of the answer.
+    type Answer: Any;
+
+    /// The outcome where there is no session, or where the server does not have the service.
+    fn without_service() -> Result<Self::Answer>;
+}
+
+impl EvalContext {
+    /// Passes a request to its service. `args` are the arguments of the SQL function, unless the request itself holds them.
+    pub fn ask_service<R: ServiceRequest>(&self, request: R, args: &[Datum]) -> Result<R::Answer> {
+        match self.session.clone().ask_service(&request, args, self)? {
+            Some(answer) => Ok(*answer.downcast().expect("a handler returns the answer type of its request")),
+            None => R::without_service(),
+        }
+    }
+}
