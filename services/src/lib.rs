@@ -3,6 +3,7 @@
 //! A *service* is a crate in this folder that implements [`alluvium_session::Service`]. It stands above the session, and no service
 //! depends on another. A new service needs a line in [`with_services`], and no change in the crate `session`.
 
+mod launcher;
 pub mod testing;
 
 use std::sync::Arc;
@@ -10,9 +11,12 @@ use std::sync::Arc;
 use alluvium_advisor::AdvisorService;
 use alluvium_decoding::slots::Slots;
 use alluvium_inspection::InspectionService;
+use alluvium_jobs::JobService;
 use alluvium_maintenance::{AutoAnalyzeSettings, MaintenanceService};
 use alluvium_replication::{ReplicationService, SubscriptionHost, subscription_home};
-use alluvium_session::{JobService, Server};
+use alluvium_session::Server;
+
+pub use self::launcher::Launcher;
 
 /// The resources and settings that the program gives to the services. The default suits a server that has no cluster.
 #[derive(Default)]
@@ -25,7 +29,7 @@ pub struct ServiceOptions {
     pub auto_analyze: AutoAnalyzeSettings,
 }
 
-/// Adds all services to a server that has just been opened. This starts no thread.
+/// Adds all services to a server that has just been opened. This starts no thread: see [`Launcher`].
 pub fn with_services(server: Server, options: ServiceOptions) -> Server {
     let ServiceOptions { slots, subscription_host, auto_analyze } = options;
     server

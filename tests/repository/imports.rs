@@ -11,19 +11,7 @@ use super::{is_test, read, report, texts};
 /// above all modules, and an item that it re-exports counts for the module that defines it.
 const MODULE_ORDERS: &[(&str, &[&str])] = &[(
     "sql/session",
-    &[
-        "format",
-        "monitoring",
-        "plans",
-        "features",
-        "context",
-        "runner",
-        "routines",
-        "client",
-        "functions",
-        "callbacks",
-        "jobs",
-    ],
+    &["format", "monitoring", "plans", "features", "context", "runner", "routines", "client", "functions", "callbacks"],
 )];
 
 /// The code of a file, without its comment lines and without the unit tests at its end.

@@ -32,6 +32,7 @@ const CRATES: &[&str] = &[
     "sql/session",
     "services/advisor",
     "services/inspection",
+    "services/jobs",
     "services/maintenance",
     "services/replication",
     "services",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_failover::HostError;
-use alluvium_replication::Launcher;
+use alluvium_services::Launcher;
 use alluvium_session::Server;
 
 use crate::Node;

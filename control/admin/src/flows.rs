@@ -6,9 +6,10 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_control::console::{Flow, FlowKind};
 use alluvium_decoding::slots::{Loss, SlotStatus};
+use alluvium_jobs::JobStatus;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_replication::ImportStatus;
-use alluvium_session::{JobStatus, Server};
+use alluvium_session::Server;
 use alluvium_types::functions::system::subscription_status::{SubscriptionState, SubscriptionStatus, TableState};
 
 use crate::Observatory;
@@ -60,7 +61,7 @@ fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
                 .into_iter()
                 .map(|status| slot(database(status.slot.database), status)),
         ),
-        Flow::shown(alluvium_session::job_statuses(server).iter().map(of_job)),
+        Flow::shown(alluvium_jobs::job_statuses(server).iter().map(of_job)),
     ];
     Ok(kinds.concat())
 }

@@ -1,4 +1,4 @@
-//! [`Launcher`]: keeps one worker running for each enabled subscription of a primary, and gives each due job of `pg_cron` a thread.
+//! [`SubscriptionLauncher`]: keeps one worker running for each enabled subscription of a primary.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -10,60 +10,49 @@ use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_base::thread::Thread;
 use alluvium_catalog::Oid;
-use alluvium_session::{Scheduler, Server, job_statuses};
+use alluvium_session::Server;
 use tokio::runtime::Handle;
 
 use crate::subscriptions_to_run;
 use crate::worker::{Worker, no_thread, sql_thread};
 
-/// The time between two looks at the catalog's version and at the schedules.
+/// The time between two looks at the catalog's version.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while there is neither a subscription nor a job, and the schema has not changed for [`IDLE_ROUNDS`] rounds.
+/// The same while there is no subscription, and the schema has not changed for [`IDLE_ROUNDS`] rounds.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_ROUNDS: u64 = 100;
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped, which interrupts the workers.
-pub struct Launcher {
+pub struct SubscriptionLauncher {
     interrupt: Arc<Interrupt>,
     has_workers: Arc<AtomicBool>,
-    scheduler: Arc<Scheduler>,
     thread: Thread,
 }
 
-impl Launcher {
-    /// Starts it for a primary; `None` for a replica. To be called within the runtime that drives the server's store.
-    pub fn start(server: &Arc<Server>) -> Result<Option<Self>> {
-        if server.store.is_standby() {
-            return Ok(None);
-        }
+impl SubscriptionLauncher {
+    /// Starts it for a primary. To be called within the runtime that drives the server's store.
+    pub fn start(server: &Arc<Server>) -> Result<Self> {
         // There may be subscriptions until the catalog has been read.
         let (interrupt, has_workers) = (Arc::<Interrupt>::default(), Arc::new(AtomicBool::new(true)));
-        let scheduler = Arc::new(Scheduler::new(server.clone()));
-        let workers = Workers {
-            server: server.clone(),
-            scheduler: scheduler.clone(),
-            runtime: Handle::current(),
-            running: BTreeMap::new(),
-        };
+        let workers = Workers { server: server.clone(), runtime: Handle::current(), running: BTreeMap::new() };
         let shared = (interrupt.clone(), has_workers.clone());
         let run = move || workers.run(&shared.0, &shared.1);
         // UNSUPERVISED: the thread belongs to the primary, and supervises each transaction that it runs.
         let thread = Thread::spawn(sql_thread("launcher"), run).map_err(no_thread)?;
-        Ok(Some(Self { interrupt, has_workers, scheduler, thread }))
+        Ok(Self { interrupt, has_workers, thread })
     }
 
-    /// Whether a subscription is running or retrying, or a job is scheduled. The compute must not be suspended then.
+    /// Whether a subscription is running or retrying. The compute must not be suspended then.
     pub fn has_workers(&self) -> bool {
-        self.has_workers.load(Ordering::Relaxed) || self.scheduler.has_work()
+        self.has_workers.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for Launcher {
+impl Drop for SubscriptionLauncher {
     fn drop(&mut self) {
         self.interrupt.raise(InterruptReason::Shutdown);
-        self.scheduler.stop();
         self.thread.thread().unpark();
     }
 }
@@ -71,7 +60,6 @@ impl Drop for Launcher {
 struct Workers {
     server: Arc<Server>,
     runtime: Handle,
-    scheduler: Arc<Scheduler>,
     running: BTreeMap<Oid, (Arc<Worker>, Thread)>,
 }
 
@@ -83,8 +71,7 @@ impl Workers {
         let mut idle_rounds = 0;
         while !interrupt.ends_session() {
             let (version, mut pause) = (self.server.store.schema_version(), POLL_INTERVAL);
-            let is_idle =
-                settled_at == Some(version) && self.running.is_empty() && job_statuses(&self.server).is_empty();
+            let is_idle = settled_at == Some(version) && self.running.is_empty();
             idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
             if settled_at != Some(version) {
                 match self.reconcile() {
@@ -97,24 +84,9 @@ impl Workers {
                 }
                 has_workers.store(settled_at != Some(version) || !self.running.is_empty(), Ordering::Relaxed);
             }
-            self.start_jobs();
             std::thread::park_timeout(if idle_rounds < IDLE_ROUNDS { pause } else { IDLE_INTERVAL });
         }
         self.running.values().for_each(|(worker, _)| worker.stop());
-    }
-
-    fn start_jobs(&self) {
-        for run in self.scheduler.tick() {
-            let runtime = self.runtime.clone();
-            // UNSUPERVISED: the thread runs sessions of its own, and supervises them.
-            let started = Thread::spawn(sql_thread("job"), move || {
-                let _runtime = runtime.enter();
-                run.run();
-            });
-            if let Err(error) = started {
-                tracing::warn!(%error, "cannot start the thread of a job");
-            }
-        }
     }
 
     /// Stops the workers of changed subscriptions, and starts missing ones. False while a stopped worker has not ended, since its

@@ -5,7 +5,7 @@
 //! `origins` serves tools that apply changes with SQL.
 //!
 //! ```text
-//! Launcher ─▶ a worker for each subscription ─▶ checks the slot ─▶ copies tables, some at a time ─▶ streams into an Applier
+//! SubscriptionLauncher ─▶ a worker for each subscription ─▶ checks the slot ─▶ copies tables, some at a time ─▶ streams into an Applier
 //! ```
 //!
 //! # Invariants
@@ -35,7 +35,7 @@ mod worker;
 pub use apply::Applier;
 pub use apply::session::WorkerSession;
 pub use imports::{ImportStatus, import_statuses};
-pub use launcher::Launcher;
+pub use launcher::SubscriptionLauncher;
 pub use send::commands::{ReplicationReply, begin_replication, is_replication, run_replication_command};
 pub use send::sender::Sender;
 pub use send::server::{maintain_slots, slot_statuses};

@@ -12,6 +12,7 @@
 mod copy_options;
 mod frames;
 mod index_scans;
+mod jobs;
 mod limits;
 mod plan_settings;
 mod spatial_scans;

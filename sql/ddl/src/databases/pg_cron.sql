@@ -1,4 +1,4 @@
--- The objects of the extension pg_cron. The scheduler that uses them is in sql/session/src/jobs.
+-- The objects of the extension pg_cron. The scheduler that uses them is in services/jobs/src.
 
 CREATE SCHEMA cron;
 CREATE SEQUENCE cron.jobid_seq;

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::interrupt::{Announcement, Wait};
 use alluvium_base::testing::MemoryStore;
+use alluvium_jobs::Scheduler;
 use alluvium_services::testing::open_server;
-use alluvium_session::{Scheduler, Server, Session};
+use alluvium_session::{Server, Session};
 use alluvium_storage::object::RetryPolicy;
 use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
 use arrow::datatypes::Int32Type;

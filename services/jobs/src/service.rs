@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::SubscriptionHome;
+use alluvium_session::{Registry, Server, Service, SessionContext};
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction;
 use parking_lot::Mutex;
 
-use super::status::JobStatus;
-use crate::{Registry, Server, Service, SessionContext};
+use crate::status::JobStatus;
 
 /// The service of scheduled jobs.
 pub struct JobService {

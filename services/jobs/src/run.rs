@@ -6,18 +6,18 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{
+    ActivityState, ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
+};
 use alluvium_syntax::ast::{Statement, TransactionControl};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
-use super::RETRY_US;
-use super::receipt::{PendingReceipt, Progress, Receipt};
-use super::status::JobStatus;
-use super::tables::{CronTables, literal};
-use crate::{
-    ActivityState, ConnectionRequest, Fetched, Format, RowSink, Server, Session, SessionContext, TransactionStatus,
-};
+use crate::RETRY_US;
+use crate::receipt::{PendingReceipt, Progress, Receipt};
+use crate::status::JobStatus;
+use crate::tables::{CronTables, literal};
 
 /// The length at which the message of a run is cut.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -26,7 +26,7 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 type Outcome = Result<String, String>;
 
 /// The state that a run shares with its scheduler.
-pub(super) struct RunControl {
+pub(crate) struct RunControl {
     /// The role of the job.
     pub role: String,
     /// That of the start and the finish. A cancellation of the command must not keep its outcome from being recorded.
@@ -83,7 +83,7 @@ pub struct JobRun {
 }
 
 /// A run whose command is over.
-pub(super) struct Ended {
+pub struct EndedRun {
     number: i64,
     receipt: Receipt,
     outcome: Outcome,
@@ -96,7 +96,7 @@ impl Drop for JobRun {
 }
 
 impl JobRun {
-    pub(super) fn new(server: Arc<Server>, job: JobStatus, control: Arc<RunControl>) -> Self {
+    pub(crate) fn new(server: Arc<Server>, job: JobStatus, control: Arc<RunControl>) -> Self {
         Self { server, job, control }
     }
 
@@ -117,8 +117,8 @@ impl JobRun {
         })
     }
 
-    /// The start and the command. `None` if the job turns out not to be due.
-    pub(super) fn attempt(&self) -> Result<Option<Ended>> {
+    /// The first part of [`JobRun::run`]: records the start, and runs the command. Returns `None` if the job turns out not to be due.
+    pub fn attempt(&self) -> Result<Option<EndedRun>> {
         let session = self.connect();
         let process =
             session.as_ref().map_or("NULL".to_owned(), |session| session.context().activity.process.to_string());
@@ -144,7 +144,7 @@ impl JobRun {
             },
             (None, _) => Err("server restarted".to_owned()),
         };
-        Ok(Some(Ended { number, receipt, outcome }))
+        Ok(Some(EndedRun { number, receipt, outcome }))
     }
 
     /// Logs in as a client would, without a password.
@@ -161,8 +161,8 @@ impl JobRun {
         Ok(session)
     }
 
-    /// Its commit follows those of the command in the log, so it is durable only if they are.
-    fn finish(&self, Ended { number, receipt, outcome }: &Ended) -> Result<()> {
+    /// The second part: records the outcome. Its commit follows those of the command in the log, so it is durable only if they are.
+    pub fn finish(&self, EndedRun { number, receipt, outcome }: &EndedRun) -> Result<()> {
         let (Ok(message) | Err(message)) = outcome;
         let message = literal(&message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)]);
         let (id, is_success) = (self.job.id, outcome.is_ok());

@@ -1,10 +1,13 @@
 //! The scheduler with a clock that the test moves. A failover is a new scheduler after an attempt without its finish.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::*;
-use crate::testing::{self, connect, query, rows_and_tag};
-use crate::{JobService, Session};
+use alluvium_jobs::{JobRun, MAX_RUNS, MAX_RUNS_OF_ROLE, Scheduler, job_statuses};
+use alluvium_services::{ServiceOptions, with_services};
+use alluvium_session::Session;
+use alluvium_session::testing::{self, connect, query, rows_and_tag};
+use alluvium_types::datetime::SECOND_US;
 
 const HISTORY: &str = "SELECT runid, status, return_message FROM cron.job_run_details";
 const INSERT: &str = "INSERT INTO t VALUES (1)";
@@ -21,7 +24,7 @@ impl Bed {
         let now_us = Arc::new(AtomicI64::new(0));
         let clock = now_us.clone();
         let server = testing::open(&std::env::temp_dir(), Arc::new(move || clock.load(Ordering::Relaxed)));
-        let server = Arc::new(server.with_service(JobService::new(|_| Ok(None))));
+        let server = Arc::new(with_services(server, ServiceOptions::default()));
         let mut bed = Bed { now_us, session: connect(&server), scheduler: Scheduler::new(server) };
         bed.run(
             "CREATE ROLE clerk LOGIN; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO clerk; CREATE TABLE t (n int)",
@@ -53,7 +56,7 @@ impl Bed {
 
     fn fail_over_after(&mut self, seconds: i64) {
         assert!(self.due_after(seconds)[0].attempt().unwrap().is_some());
-        self.scheduler = Scheduler::new(self.scheduler.server.clone());
+        self.scheduler = Scheduler::new(self.session.context().server.clone());
     }
 }
 
@@ -77,7 +80,7 @@ fn a_job_runs_when_it_is_due_and_once_for_all_missed_times() {
     assert_eq!((bed.pass(600), bed.scheduler.has_work()), (0, false));
     bed.run("SELECT cron.alter_job(1, '5 seconds', 'SELECT 1 / 0', active => true)");
     assert_eq!([4, 1, 0].map(|seconds| bed.pass(seconds)), [0, 1, 0]);
-    let job = job_statuses(&bed.scheduler.server)[0].clone();
+    let job = job_statuses(&bed.session.context().server)[0].clone();
     assert_eq!((job.succeeded, job.failed, job.last_error.as_deref()), (2, 1, Some("ERROR:  division by zero")));
 }
 
@@ -177,5 +180,5 @@ fn long_messages_are_cut_between_characters() {
     let mut bed = Bed::new("DO $$BEGIN RAISE '%', repeat('€', 5000); END$$");
     assert_eq!([bed.pass(60), bed.pass(0)], [1, 0]);
     assert_eq!(bed.run("SELECT octet_length(return_message) FROM cron.job_run_details"), ["4094"]);
-    assert_eq!(job_statuses(&bed.scheduler.server)[0].last_error.as_ref().unwrap().chars().count(), 256);
+    assert_eq!(job_statuses(&bed.session.context().server)[0].last_error.as_ref().unwrap().chars().count(), 256);
 }

@@ -7,15 +7,14 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{Format, RowSink, Server, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::cron::PG_CRON;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Datum, Row};
 
-use crate::{Format, RowSink, Server, Session};
-
 /// A session of the bootstrap role, which runs no command of a job.
-pub(super) struct CronTables {
+pub(crate) struct CronTables {
     pub session: Session,
 }
 
@@ -64,7 +63,7 @@ impl CronTables {
 }
 
 /// A text as a constant in a statement of that session, whose settings are the defaults.
-pub(super) fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     format!("'{}'::text", text.replace('\0', "").replace('\'', "''"))
 }
 

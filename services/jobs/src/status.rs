@@ -8,13 +8,13 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::{Direction, KeyRange, TransactionOptions};
 use alluvium_catalog::Oid;
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use alluvium_session::Server;
 use alluvium_types::Datum;
 use alluvium_types::functions::extensions::cron::PG_CRON;
 
-use super::RETRY_US;
-use super::service::JobService;
-use super::tables::CronTables;
-use crate::Server;
+use crate::RETRY_US;
+use crate::service::JobService;
+use crate::tables::CronTables;
 
 /// The texts are cut, because they stay in memory.
 const QUERY: &str = "SELECT jobid, left(jobname, 256), left(username, 64), left(database, 64), schedule, active, detached, \
@@ -72,15 +72,15 @@ impl JobStatus {
         })
     }
 
-    pub(super) fn key(&self) -> (Oid, i64) {
+    pub(crate) fn key(&self) -> (Oid, i64) {
         (self.defined_in, self.id)
     }
 
-    pub(super) fn due_us(&self) -> Option<i64> {
+    pub(crate) fn due_us(&self) -> Option<i64> {
         if self.current_run.is_some() { Some(i64::MIN) } else { self.next_run_us }
     }
 
-    pub(super) fn is_due(&self, now_us: i64) -> bool {
+    pub(crate) fn is_due(&self, now_us: i64) -> bool {
         self.due_us().is_some_and(|due_us| due_us <= now_us)
     }
 }
@@ -92,7 +92,7 @@ pub fn job_statuses(server: &Server) -> Arc<Vec<JobStatus>> {
 
 /// The source of [`job_statuses`].
 #[derive(Default)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The version of the schema at which the databases were listed.
     version: Option<u64>,
     /// Those that have the extension.

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Store, Transaction};
 use alluvium_catalog::Catalog;
+use alluvium_session::{SessionContext, SessionExtension};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::extensions::cron::PG_CRON;
 use parking_lot::Mutex;
 
-use crate::{SessionContext, SessionExtension};
-
 /// The part of a command that has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// Some of its transactions.
     Partial,
     /// All of it, with this message for its record.
@@ -28,12 +27,12 @@ pub(crate) struct Receipt {
     tree: TreeId,
     key: Vec<u8>,
     /// The value that the next commit writes.
-    pub(super) progress: Progress,
+    pub(crate) progress: Progress,
 }
 
 impl Receipt {
     /// The receipt of a run of the extension in `catalog`.
-    pub(super) fn new(catalog: &Catalog, run: i64) -> Self {
+    pub(crate) fn new(catalog: &Catalog, run: i64) -> Self {
         let extension = catalog.extension_named(PG_CRON).map_or(0, |extension| extension.oid);
         let mut key = b"job".to_vec();
         key.extend(catalog.database_oid().to_be_bytes());
@@ -43,7 +42,7 @@ impl Receipt {
     }
 
     /// The committed value.
-    pub(super) fn read(&self, store: &dyn Store) -> Result<Option<Progress>> {
+    pub(crate) fn read(&self, store: &dyn Store) -> Result<Option<Progress>> {
         match store.get_newest(self.tree, &self.key)?.as_deref() {
             None => Ok(None),
             Some([0]) => Ok(Some(Progress::Partial)),
@@ -69,7 +68,7 @@ impl Receipt {
         Ok(())
     }
 
-    pub(super) fn delete(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+    pub(crate) fn delete(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
         let statement = transaction.begin_statement()?;
         statement.delete(self.tree, &self.key)?;
         statement.finish();
@@ -79,7 +78,7 @@ impl Receipt {
 
 /// The receipt that each commit of a job's session writes.
 #[derive(Default)]
-pub(super) struct PendingReceipt(pub Mutex<Option<Receipt>>);
+pub(crate) struct PendingReceipt(pub Mutex<Option<Receipt>>);
 
 impl SessionExtension for PendingReceipt {
     fn before_commit(&self, context: &SessionContext) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The scheduler of `pg_cron`. It has no thread and no timer: the primary calls [`Scheduler::tick`] several times a second, and gives
+//! The scheduler of `pg_cron`. It has no thread and no timer: a [`JobLauncher`] calls [`Scheduler::tick`] several times a second, and gives
 //! each [`JobRun`] a thread. The tables and their functions are in `sql/ddl/src/databases/pg_cron.sql`.
 //!
 //! ```text
@@ -10,13 +10,12 @@
 //! A run that has started and not finished is due. Its receipt tells the next primary what has become of it: without one, nothing has
 //! committed and the command runs again. The log refuses a former primary, so no part of a run commits twice.
 
+mod launcher;
 mod receipt;
-pub(crate) mod run;
-pub(crate) mod service;
-pub(crate) mod status;
+mod run;
+mod service;
+mod status;
 mod tables;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,17 +24,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::Oid;
+use alluvium_session::Server;
 use alluvium_types::datetime::SECOND_US;
 use parking_lot::Mutex;
 
-use self::run::{JobRun, RunControl};
-use self::status::{JobStatus, Survey, job_statuses};
-use crate::Server;
+pub use self::launcher::JobLauncher;
+use self::run::RunControl;
+pub use self::run::{EndedRun, JobRun};
+pub use self::service::JobService;
+use self::status::Survey;
+pub use self::status::{JobStatus, job_statuses};
 
 /// Runs at the same time. Further ones wait, and the longest overdue goes first.
-const MAX_RUNS: usize = 16;
+pub const MAX_RUNS: usize = 16;
 /// Those of one role, whose long commands must not keep the jobs of all others waiting.
-const MAX_RUNS_OF_ROLE: usize = MAX_RUNS / 2;
+pub const MAX_RUNS_OF_ROLE: usize = MAX_RUNS / 2;
 /// The pause after the tables could not be read or written.
 const RETRY_US: i64 = 2 * SECOND_US;
 /// A process number that no client gets.
