@@ -108,10 +108,13 @@ impl<'a> Election<'a> {
                         pause = CALM_POLL_INTERVAL.saturating_sub(asked.elapsed()).max(POLL_INTERVAL);
                     }
                     let (cause, limit) = match &sighting {
+                        // The primary has announced its shutdown, and starts no further statement.
                         _ if silence >= HAS_LEFT => (Cause::Shutdown, Duration::ZERO),
+                        // The process of the present primary has ended, so only its read lease must pass.
                         Sighting::Ended(Primary { epoch, lease, .. }) if *epoch == status.epoch => {
                             (Cause::Disconnected, takeover_after.min(*lease))
                         }
+                        // The primary is healthy, paused or cut off. Only the length of its silence tells which.
                         _ => (Cause::Silent, takeover_after),
                     };
                     if silence < limit {
@@ -119,6 +122,7 @@ impl<'a> Election<'a> {
                     } else {
                         match self.claim(status.epoch).await {
                             Ok(true) => return cause,
+                            // Another standby has the claim, and is about to take the epoch.
                             Ok(false) => {}
                             Err(error) => {
                                 tracing::warn!(%error, "cannot register as the new primary with the log service");
@@ -143,11 +147,13 @@ impl<'a> Election<'a> {
         let found = self.metadata.get(&key).await?;
         if let Some(found) = found.as_ref().filter(|found| found.bytes.starts_with(format!("{epoch} ").as_bytes())) {
             if found.bytes == ours {
+                // An earlier attempt of this node has succeeded, though its answer may have been lost.
                 return Ok(true);
             }
             self.rival.take_if(|(known, _)| *known != found.bytes);
             let (_, since) = self.rival.get_or_insert_with(|| (found.bytes.clone(), Instant::now()));
             if since.elapsed() < CLAIM_TIMEOUT {
+                // The rival is probably being promoted. A second promotion would fence it at once.
                 return Ok(false);
             }
         }
@@ -190,6 +196,7 @@ pub(crate) async fn outlast_predecessors(log: &dyn LogClient, branch: BranchId, 
                     sleep(lease - status.predecessor_silence).await;
                 }
             }
+            // The log has not said how long the predecessors have been silent, so the whole lease must pass.
             _ => pending().await,
         }
     };

@@ -57,11 +57,16 @@ impl Positions {
 
     /// By the sequencer's holder only, as the next.
     pub(crate) fn set_applied(&self, lsn: Lsn) {
+        let before = self.applied();
+        assert!(before <= lsn, "the applied LSN falls from {before} to {lsn}");
         self.applied.store(lsn.0, Ordering::Release);
     }
 
     pub(crate) fn set_sealed(&self, lsn: Lsn) {
-        debug_assert!(lsn <= self.applied());
+        let applied = self.applied();
+        assert!(lsn <= applied, "{lsn} is sealed, but batches are applied only up to {applied}");
+        let before = self.sealed();
+        assert!(before <= lsn, "the sealed LSN falls from {before} to {lsn}");
         self.sealed.store(lsn.0, Ordering::Release);
     }
 
@@ -80,6 +85,7 @@ impl Positions {
     /// Records that writing has ended. The pages of undurable batches can then never be evicted.
     pub(crate) fn fail(&self, error: &SqlError) {
         if self.applied() > self.durable() {
+            // Without undurable batches, all pages in memory equal those of the log, and readers need no error.
             self.failure.get_or_init(|| error.clone());
         }
     }
@@ -91,7 +97,9 @@ impl Positions {
 
     /// By the shipper only; `lsn` is the end of a sealed group.
     pub(crate) fn raise_durable(&self, lsn: Lsn) {
-        debug_assert!(lsn <= self.sealed());
+        let sealed = self.sealed();
+        assert!(lsn <= sealed, "{lsn} is durable, but page versions are sealed only up to {sealed}");
+        // The answers to groups can arrive out of order. The log has no gaps, so a later group confirms the earlier ones.
         self.durable.fetch_max(lsn.0, Ordering::AcqRel);
     }
 }

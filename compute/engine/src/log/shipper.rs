@@ -209,9 +209,11 @@ impl Shipper {
         let one_at_a_time = bytes < FULL_GROUP_BYTES && self.log_is_near.load(Ordering::Relaxed);
         let limit = if one_at_a_time { 1 } else { MAX_GROUPS };
         if self.under_way.load(Ordering::Acquire) >= limit || self.failed.load(Ordering::Acquire) {
+            // The commits gather until the log answers a group. After a failure they are never sent.
             return false;
         }
         if one_at_a_time && !self.group_commit.try_leave(commits, self.positions.shipped()) {
+            // Group commit expects more commits shortly. The driver sends the group if they do not come in time.
             return false;
         }
         self.under_way.fetch_add(1, Ordering::AcqRel);
@@ -242,6 +244,7 @@ impl Shipper {
 
     /// Sends a group claimed by [`Shipper::begin_group`].
     pub(crate) fn send(&self, group: Group) {
+        assert!(group.start_lsn < group.end_lsn, "the group at {} is empty", group.start_lsn);
         self.count(&group);
         if self.groups.try_send(group).is_err() {
             // The channel holds as many as may be under way: it can only be closed.
@@ -286,9 +289,12 @@ impl Shipper {
     }
 
     fn durable(&self, end_lsn: Lsn, versions_made: u64, cache: &PageCache) {
+        let shipped = self.positions.shipped();
+        assert!(end_lsn <= shipped, "the log confirms {end_lsn}, but groups were shipped only up to {shipped}");
         self.positions.raise_durable(end_lsn);
         cache.versions_droppable(versions_made);
-        self.under_way.fetch_sub(1, Ordering::AcqRel);
+        let under_way = self.under_way.fetch_sub(1, Ordering::AcqRel);
+        assert!((1..=MAX_GROUPS).contains(&under_way), "a group is confirmed while {under_way} are under way");
         self.wake(end_lsn);
     }
 
@@ -326,6 +332,8 @@ impl Shipper {
             return Some(Ok(()));
         }
         if self.failed.load(Ordering::Acquire) || lsn.0 <= self.given_up.load(Ordering::Acquire) {
+            // This compute was fenced, or the log has been silent for too long. The group may have reached the log
+            // nevertheless, so the client must not be told that its transaction was rolled back.
             return Some(Err(self.unknown(lsn)));
         }
         None
@@ -436,6 +444,7 @@ pub(crate) async fn drive(
                         patience.as_mut().reset(Instant::now() + group_commit::LONGEST);
                     }
                 }
+                // Appends repeat transient errors themselves. This error is final, and usually means a failover.
                 Err(error) => return shipper.fail(ended(&error)),
             },
             group = groups.recv() => match group {
@@ -445,6 +454,7 @@ pub(crate) async fn drive(
                 }
                 None => return,
             },
+            // The commits for which group commit has waited have not come.
             () = &mut patience, if shipper.group_commit.is_open() => {
                 shipper.group_commit.give_up(shipper.positions.applied() == shipper.positions.shipped());
                 let Some(sequencer) = sequencer.upgrade() else { continue };
@@ -520,6 +530,7 @@ type Appended = (Lsn, u64, Duration, std::result::Result<(), LogError>);
 
 /// Appends a group, in as many pieces as the log's limit makes necessary.
 async fn append(shipper: &Shipper, to: &Destination, group: Group) -> Appended {
+    assert_eq!(group.start_lsn.advance(group.bytes.len() as u64), group.end_lsn, "an LSN is an offset in the log");
     let began = Instant::now();
     let mut outcome = Ok(());
     for (from, until) in pieces(&group) {
@@ -537,6 +548,7 @@ fn pieces(group: &Group) -> Vec<(usize, usize)> {
     let (mut from, mut until) = (0, 0);
     for end in group.cuts.iter().copied().skip(1).chain([group.bytes.len()]) {
         if end - from > APPEND_LIMIT_BYTES && until > from {
+            // Only large commits and bulk loads make groups that exceed one append.
             pieces.push((from, until));
             from = until;
         }
@@ -557,13 +569,16 @@ async fn append_piece(
     loop {
         match to.log.append(to.branch, to.epoch, start_lsn, bytes.clone()).await {
             Ok(_) => break,
-            // The epoch is checked before the position: a gap tells that it is still ours.
+            // An earlier attempt has succeeded, and its answer was lost. The log checks the epoch before the position,
+            // so no other compute can have written these bytes.
             Err(LogError::Gap { end_lsn: end, .. }) if end >= end_lsn => break,
-            // An earlier group is being resent.
+            // This group has overtaken an earlier group, which is being sent again.
             Err(LogError::Gap { end_lsn: end, .. }) if end <= start_lsn => {}
+            // The log is electing a leader, or the connection has broken. The outcome of the attempt is unknown.
             Err(LogError::Unavailable { reason }) => {
                 tracing::warn!(%start_lsn, reason, "the log service did not acknowledge a WAL write; retrying");
             }
+            // The disks of the log are full. The group is applied and cannot be withdrawn, so it waits for space.
             Err(LogError::NoSpace { reason }) => {
                 if !shipper.log_is_full.swap(true, Ordering::Relaxed) {
                     tracing::error!(reason, "WAL storage is full; commits are refused until space is available");

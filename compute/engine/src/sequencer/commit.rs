@@ -120,6 +120,8 @@ impl Sequencer {
         let mut supplies = Supplies::default();
         for attempt in 0.. {
             if attempt % 8 == 0 {
+                // The first attempt gathers all pages. A later attempt usually lacks only one page, unless other
+                // commits have changed the trees so much that the pages are worth locating again.
                 self.gather(commit, &mut supplies, attempt)?;
             }
             let mut staged = Staged::new(self, commit, &mut supplies.copies);
@@ -133,11 +135,14 @@ impl Sequencer {
                     return Ok(Some(lsn));
                 }
                 Err(SequencerError::NotResident(page)) => {
-                    // Copies take room that the page may need.
+                    // The page was evicted after it was located, or a concurrent split has moved a key to it.
+                    // The copies are dropped first, because they take room that the page may need.
                     supplies.copies.clear();
                     supplies.pins.push(self.cache.load_current(page)?);
                 }
+                // The cache has too few free frames, because eviction lags or other commits have taken them.
                 Err(SequencerError::NoRoom(pages)) if attempt < 4 => self.cache.make_room_for(pages)?,
+                // Eviction has not helped. The caller continues with a large commit, which needs few pages at a time.
                 Err(SequencerError::NoRoom(_)) => return Ok(None),
                 Err(error) => return Err(error.into_sql()),
             }
@@ -162,6 +167,7 @@ impl Sequencer {
         if self.unshipped_bytes.load(Ordering::Relaxed) < limit_bytes {
             return self.shipper.check();
         }
+        // The log takes bytes more slowly than commits produce them, as in a bulk load or an election of its leader.
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         blocking(|| {
             let mut waiting = self.waiting.lock();
@@ -181,6 +187,7 @@ impl Sequencer {
         for (number, tree) in commit.trees.iter().enumerate() {
             let pages = match self.locate_in_memory(tree) {
                 Ok(pages) if attempt == 0 => pages,
+                // A page is not in memory, or an earlier attempt has lost pages to eviction. The pages are now pinned.
                 Ok(_) | Err(CacheError::Missing { .. }) => {
                     if !std::mem::replace(&mut is_loaded, true) {
                         // The load would evict pages of the earlier trees, and each would take a round trip of its own.
@@ -192,7 +199,8 @@ impl Sequencer {
                     self.gather_slowly(tree, supplies)?
                 }
                 Err(error) => {
-                    // A tree that is younger than the sealed boundary, or damaged: the inside will tell.
+                    // The tree was created after the sealed LSN, or it is damaged. The sequencer reads the newest
+                    // pages, so it finds a new tree and reports a damaged one.
                     tracing::trace!(%error, tree = %tree.tree, "cannot locate leaf pages before the commit");
                     continue;
                 }
@@ -257,6 +265,7 @@ impl Sequencer {
         self.validate(inner, commit)?;
         self.batch(inner, Some(commit), copies, |writer| {
             if let Some(staged) = staged {
+                // Writes of this commit were applied to copies of their leaves before it entered the sequencer.
                 return staged.apply(self, writer);
             }
             let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
@@ -281,6 +290,7 @@ impl Sequencer {
     /// Refuses a commit that would revive a dropped tree, or that is serializable and could close a cycle.
     pub(super) fn validate(&self, inner: &Inner, commit: &Commit) -> Result<(), SequencerError> {
         if !inner.dropped.is_empty() && commit.trees.iter().any(|tree| inner.dropped.contains(&tree.tree)) {
+            // Another transaction has dropped a tree since this one wrote to it. The pages of that tree may be reused.
             let text = "could not serialize access due to concurrent drop";
             return Err(SequencerError::Refused(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)));
         }
@@ -289,6 +299,7 @@ impl Sequencer {
 
     /// Applies the changes of a commit besides pages. It precedes the seal, after which snapshots may see the commit at any moment.
     fn committed(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
+        assert_eq!(lsn, self.positions.applied(), "a commit is published before the next batch is applied");
         if let Some(cell) = &commit.lsn {
             cell.get_or_init(|| lsn);
         }
@@ -351,6 +362,9 @@ impl Sequencer {
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
+        assert!(!inner.applying, "a batch begins although the previous one is half applied");
+        assert!(inner.changes.is_empty(), "{} pages of the previous batch have no LSN", inner.changes.len());
+        assert_eq!(inner.encoder.end_lsn(), self.positions.applied(), "a batch begins where the applied log ends");
         let captured = commit.and_then(|commit| commit.changes.as_deref());
         if captured.is_some() {
             self.open_segment(inner)?;
@@ -379,14 +393,18 @@ impl Sequencer {
         };
         if let Err(error) = outcome {
             if !inner.applying {
+                // The preparation has failed, for example on a missing page. The caller may try again.
+                assert!(inner.changes.is_empty(), "a refused batch has changed {} pages", inner.changes.len());
                 inner.encoder.abandon();
                 return Err(error);
             }
-            // `applying` stays set: no other commit is let in.
+            // Pages have changed, and that cannot be undone. Only a damaged tree or a defect leads here.
+            // `applying` stays set, so that no other commit enters and this batch is never shipped.
             return Err(SequencerError::Refused(self.stop(&error.into_sql())));
         }
         if inner.encoder.is_empty_batch() {
-            // Deletes of what is not there.
+            // The batch has only deleted keys that do not exist, such as a row that its own transaction had inserted.
+            assert!(inner.changes.is_empty(), "{} pages have changed without a redo record", inner.changes.len());
             inner.encoder.abandon();
             inner.applying = false;
             let lsn = self.positions.applied();
@@ -395,11 +413,13 @@ impl Sequencer {
         }
         inner.last_commit_time_us = commit_time_us;
         let lsn = inner.encoder.finish(commit_time_us).end_lsn;
+        let sealed = self.positions.sealed();
+        assert!(sealed < lsn, "the batch that ends at {lsn} would change the snapshot at {sealed}");
         // SAFETY: the caller holds the sequencer; the writer and its references are gone.
         unsafe { self.cache.stamp(&inner.changes, lsn, &mut inner.replaced) };
         inner.changes.clear();
         for page in std::mem::take(&mut inner.freed) {
-            // Otherwise the batch has used the page again.
+            // A page that the same batch has allocated again has a new version, which must stay readable.
             if !self.cache.changes_in_place(page, &guard) {
                 inner.replaced.extend(self.cache.outdate(page, lsn));
             }

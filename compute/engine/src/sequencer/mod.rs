@@ -256,6 +256,7 @@ impl Sequencer {
         self.shipper.check()?;
         let inner = self.lock_inner();
         if inner.applying {
+            // The previous holder has panicked between its first record and the stamp. Its pages are half changed.
             drop(inner);
             return Err(self.stop(&SqlError::internal("an earlier commit failed while it was applied")));
         }
@@ -293,13 +294,16 @@ impl Sequencer {
     fn leave_as(&self, mut inner: MutexGuard<'_, Inner>, mode: CommitMode) {
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {
+            // Nothing was applied, or the log is busy. The shipper calls `ship_more` when it can take another group.
             None => drop(inner),
+            // Only one session is writing. Its own thread writes the group, which saves two switches of threads.
             Some(group) if mode == CommitMode::Lone && self.shipper.is_alone(&group) => {
                 // A group that overtakes this one meets a gap, and is sent again.
                 drop(inner);
                 if self.shipper.write_now(&group, &self.cache) {
                     self.ship_more();
                 } else {
+                    // The log cannot be written from this thread, for example because it runs in another process.
                     self.shipper.send(group);
                 }
             }
@@ -315,6 +319,7 @@ impl Sequencer {
     /// Makes a group of what was applied, if the log can take one now and there is something.
     fn close_group(&self, inner: &mut Inner) -> Option<Group> {
         if inner.applying {
+            // The buffer ends with the records of a failed batch, which must never reach the log.
             return None;
         }
         let bytes = inner.encoder.buffered_bytes();
@@ -323,6 +328,8 @@ impl Sequencer {
         }
         let (start_lsn, buffer, cuts) = inner.encoder.take(std::mem::take(&mut inner.spare));
         let end_lsn = inner.encoder.end_lsn();
+        assert_eq!(start_lsn, self.positions.shipped(), "a group begins where the previous group ends");
+        assert_eq!(end_lsn, self.positions.applied(), "a group ends with the last applied batch");
         inner.gathered = 0;
         self.positions.set_shipped(end_lsn);
         self.unshipped_bytes.store(0, Ordering::Relaxed);

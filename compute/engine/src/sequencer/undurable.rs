@@ -21,6 +21,7 @@ impl Sequencer {
     pub(crate) fn seal(&self, lsn: Lsn) -> Option<Observed<Lsn>> {
         self.shipper.check().ok()?;
         if lsn > self.positions.sealed() {
+            // The commit is in the open group, whose pages are still changed in place. This is usual for a hot row.
             let _inner = self.enter().ok().filter(|_| self.has_room_for_seal())?;
             self.positions.set_sealed(self.positions.applied());
         }
@@ -33,6 +34,7 @@ impl Sequencer {
     /// visible when it is durable.
     pub(super) fn show_if_asynchronous(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
         if commit.mode != CommitMode::Asynchronous || self.catalog_change(commit).is_some() {
+            // A change of the catalog is always synchronous, because the cached catalog holds only durable states.
             inner.last_synchronous = lsn;
             return;
         }

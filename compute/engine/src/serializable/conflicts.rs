@@ -105,6 +105,7 @@ impl Conflicts {
     /// Sets a member's snapshot, and returns its final role.
     pub(super) fn set_snapshot(&mut self, id: MemberId, snapshot: Lsn, durable: Lsn) -> Role {
         if self.member(id).role == Role::Reader && self.safe.last_commit() <= self.horizon(durable).min(snapshot) {
+            // No running writer has missed a commit, so none can have a conflict out to a commit of this snapshot.
             self.member(id).role = Role::SafeReader;
         }
         let member = self.member(id);
@@ -141,10 +142,13 @@ impl Conflicts {
         member.reads.add(target, span, limit_bytes);
         let (position, may_write) = (member.position(), member.may_write());
         if let Some(commits) = self.history.writes_after(target, span, at) {
+            // The read has missed the write of a transaction that committed after the snapshot.
             if commits.conflict_out.is_some_and(|first| first <= position) {
+                // That transaction is a pivot. It has committed, so only the reader can be aborted.
                 return Err(self.doom(id, "conflict out to a pivot, during read"));
             }
             if may_write && self.add_conflict_out(id, commits.first) {
+                // Another transaction has read what this one writes, so the reader itself is the pivot.
                 return Err(self.doom(id, "identification as a pivot, during read"));
             }
         }
@@ -153,8 +157,10 @@ impl Conflicts {
             others.map(|(other, _)| *other).filter(|other| self.members[other].writes.overlaps(target, span)).collect();
         let is_prepared = |pivot: &Member| !pivot.is_doomed && matches!(pivot.phase, Phase::Prepared(_));
         if pivots.iter().any(|pivot| is_prepared(&self.members[pivot])) {
+            // The pivot has passed its last check, and its batch may be being applied. The reader fails in its place.
             return Err(self.doom(id, "conflict out to a pivot, during read"));
         }
+        // Aborting the pivot is preferred, because its retry sees the commit that it has missed.
         for pivot in pivots {
             self.member(pivot).is_doomed = true;
         }
@@ -206,11 +212,18 @@ impl Conflicts {
         let conflict_out = self.conflicts_out.remove(&id);
         let member = self.member(id);
         let Phase::Prepared(start) = member.phase else { panic!("{id:?} commits in phase {:?}", member.phase) };
+        assert!(!member.is_doomed, "{id:?} was doomed between its last check and its commit");
+        assert!(start <= end, "the batch of {id:?} begins at {start}, after its end at {end}");
         if start == end {
             // An empty batch has changed nothing, and has no LSN of its own.
             member.phase = Phase::Committed(member.snapshot);
             return;
         }
+        assert!(member.snapshot < end, "{id:?} commits at {end}, within its own snapshot at {}", member.snapshot);
+        assert!(
+            conflict_out.is_none_or(|first| first < end),
+            "{id:?} at {end} has missed a later commit: {conflict_out:?}"
+        );
         member.phase = Phase::Committed(end);
         let writes = std::mem::take(&mut member.writes);
         self.history.add_writes(&writes, Commits::one(end, conflict_out));
@@ -243,6 +256,7 @@ impl Conflicts {
         if let Phase::Committed(position) = member.phase
             && position > self.horizon(durable)
         {
+            // A writer with an older snapshot can still write what this transaction has read.
             self.history.add_reads(&member.reads, position);
         }
         if self.history.needs_sweep() {
@@ -255,6 +269,7 @@ impl Conflicts {
     /// Notes a writer's conflict out to a commit, and returns whether that makes it a pivot.
     fn add_conflict_out(&mut self, id: MemberId, first: Lsn) -> bool {
         if self.conflicts_out.get(&id).is_some_and(|known| *known <= first) {
+            // Every dangerous structure with this commit also exists with the earlier commit, which has been checked.
             return false;
         }
         self.conflicts_out.insert(id, first);

@@ -81,6 +81,7 @@ impl EngineTransaction {
             }
             let statement = state.statements.get(id)?;
             if let Some(written) = state.overlay.written_since(id, statement.writes, tree, key)? {
+                // A join has found the row twice, or a trigger has changed it. The transaction has its lock already.
                 return Ok(Some(written));
             }
             // No other transaction can see the tree.
@@ -198,6 +199,7 @@ impl EngineTransaction {
             None => self.request_lock(name, modes, wait.policy)?,
         };
         if acquired == Acquired::New && !is_wanted() {
+            // The row has left this key during the wait. The lock would only hold up users of another row.
             self.dependencies.end_exception(under_earlier_locks);
             self.release_new_lock(name, modes);
             return Ok(None);
@@ -231,6 +233,7 @@ impl EngineTransaction {
             Since::Changed(value) => LockedRow::Changed(value),
         };
         if self.options.isolation.is_by_statement() || !is_bound && changed != LockedRow::Deleted {
+            // READ COMMITTED continues with the newest version. FOR KEY SHARE needs only that the row still exists.
             return Ok(changed);
         }
         Err(concurrent(if changed == LockedRow::Deleted { "delete" } else { "update" }))
@@ -256,12 +259,14 @@ impl EngineTransaction {
             let present: &[u8] = match &location {
                 Location::Same | Location::Unknown => key,
                 Location::Moved(to) => to,
+                // An update has moved the row to another partition. PostgreSQL does not follow it either.
                 Location::OtherTree => return Err(moved_to_other_partition()),
                 Location::Replaced => return Ok(LockedRow::Deleted),
             };
             let is_still_there = || locate() == location;
             let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip.into(), is_still_there)?;
             if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
+                // Another transaction holds the lock.
                 let row = FollowedRow {
                     tree,
                     key: present,
@@ -279,6 +284,7 @@ impl EngineTransaction {
             }
             match locked {
                 Some(locked) => break (location, locked),
+                // The previous holder has changed the primary key, so the row is located again.
                 None => self.shared.interrupt.check()?,
             }
         };
@@ -295,6 +301,7 @@ impl EngineTransaction {
                 *key = to;
                 self.get_latest(tree, key)?.map_or(LockedRow::Deleted, LockedRow::Changed)
             }
+            // The moves since the snapshot are not known, so the row at this key may be another row.
             (Location::Unknown, locked) if !matches!(locked, LockedRow::Unchanged | LockedRow::Skipped) => {
                 return Err(too_many_moves());
             }
