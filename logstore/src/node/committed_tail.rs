@@ -107,6 +107,10 @@ impl CommittedTail {
         let cost = |chunk: &LogChunk| chunk.bytes.len() + CHUNK_OVERHEAD_BYTES;
         let mut chunks = tail.chunks.lock();
         let mut total = self.recent_bytes.fetch_add(cost(&chunk), Ordering::Relaxed) + cost(&chunk);
+        if let Some(last) = chunks.recent.back() {
+            let last_end = last.start_lsn.advance(last.bytes.len() as u64);
+            assert_eq!(chunk.start_lsn, last_end, "the committed chunks of branch {branch} must be contiguous");
+        }
         chunks.recent.push_back(chunk);
         while total > self.recent_limit_bytes
             && let Some(dropped) = chunks.recent.pop_front()

@@ -102,6 +102,9 @@ impl Node {
         let is_slow = syncs.is_slow || self.log.is_changing() || self.unwritten_bytes >= LARGE_WRITE_BYTES;
         let elsewhere = syncs.is_under_way || is_slow && syncs.syncer.is_some();
         if elsewhere {
+            // A slow sync on this thread would delay heartbeats, and the followers would elect another leader.
+            let last_waiting = syncs.waiting.back().map(|waiting| waiting.number);
+            assert!(last_waiting <= Some(number), "work {number} is written after work {last_waiting:?}");
             self.log.flush()?;
             let led_index = last_index.filter(|_| self.core.is_leader());
             self.syncs.waiting.push_back(Waiting { number, until: number, led_index, is_settled: false });
@@ -117,6 +120,7 @@ impl Node {
     /// Work that wrote nothing settles with what was written before it.
     pub(super) fn settle_after_writes(&mut self, number: u64, transport: &mut dyn Transport) {
         match self.syncs.waiting.back_mut() {
+            // The messages of this work may acknowledge entries that are still being synced.
             Some(waiting) if !waiting.is_settled => waiting.until = number,
             _ => self.settle(number, transport),
         }
@@ -180,6 +184,7 @@ impl Node {
         self.metrics.synced_in(us);
         self.log.synced(&request.unsynced, outcome)?;
         while let Some(done) = self.syncs.waiting.pop_front_if(|waiting| waiting.number <= request.number) {
+            // The work of a leader has settled already if the followers were faster than its own disk.
             if !done.is_settled {
                 self.settle(done.until, transport);
             }
@@ -194,6 +199,7 @@ impl Node {
     /// has never acknowledged them.
     pub(super) fn settle_what_followers_hold(&mut self, transport: &mut dyn Transport) {
         if !self.core.is_leader() || self.log.unsynced_bytes() > MAX_AHEAD_BYTES {
+            // A follower must not acknowledge before its sync. A leader whose disk is far behind waits for the disk.
             return;
         }
         let committed = self.core.committed_index();

@@ -172,6 +172,11 @@ impl SegmentLog {
         checkpoint: &dyn Fn() -> Checkpoint,
     ) -> Result<(), StoreError> {
         if let Some(hard_state) = hard_state {
+            // The term, the vote or the commit index has changed. A second vote in one term could elect two leaders.
+            let before = &self.hard_state;
+            assert!(before.term <= hard_state.term, "the term falls: {before:?} becomes {hard_state:?}");
+            let has_voted = before.term == hard_state.term && before.vote != raft::INVALID_ID;
+            assert!(!has_voted || before.vote == hard_state.vote, "a second vote: {before:?} becomes {hard_state:?}");
             self.hard_state = hard_state.clone();
             self.make_room(record_bytes(8) as u64, checkpoint)?;
             self.put_hard_state();
@@ -185,6 +190,7 @@ impl SegmentLog {
         if self.since_checkpoint_bytes >= self.config.checkpoint_every_bytes {
             let state = checkpoint();
             let payload = state.encode();
+            // A checkpoint that does not fit is left out, because the next segment begins with one.
             if self.data_record_bytes(payload.len()) <= self.remaining_bytes() {
                 self.put(RecordKind::Checkpoint, (state.index, state.term), &[&payload]);
                 self.since_checkpoint_bytes = 0;
@@ -207,6 +213,12 @@ impl SegmentLog {
         outcome.map_err(StoreError::io(&*self.disk, "syncing a segment"))?;
         // What was asked for before the active segment began says nothing of the end of the one before.
         if unsynced.sequence == self.active.sequence() {
+            assert!(
+                unsynced.written_bytes <= self.written_bytes,
+                "{} bytes are synced, but only {} are written",
+                unsynced.written_bytes,
+                self.written_bytes
+            );
             self.synced_bytes = self.synced_bytes.max(unsynced.written_bytes);
             self.end_marked_bytes = self.end_marked_bytes.max(unsynced.marked_bytes);
             self.before = None;
@@ -288,6 +300,8 @@ impl SegmentLog {
 
     /// Removes the segments before `sequence`, oldest first.
     pub fn trim_before(&mut self, sequence: u64) -> Result<u64, StoreError> {
+        let active = self.active.sequence();
+        assert!(sequence <= active, "trimming before segment {sequence} would remove the active segment {active}");
         let mut removed_bytes = 0;
         for segment in self.set.all() {
             if segment.sequence() < sequence {
@@ -352,6 +366,7 @@ impl SegmentLog {
     }
 
     fn put_entry(&mut self, entry: &Entry) {
+        assert!(entry.index <= self.last_index + 1, "entry {} leaves a gap after {}", entry.index, self.last_index);
         let kind = match entry.get_entry_type() {
             EntryType::EntryNormal => RecordKind::Entry,
             EntryType::EntryConfChange => RecordKind::ConfChange,
@@ -359,6 +374,7 @@ impl SegmentLog {
         };
         let offset = self.written_bytes + self.buffer.len() as u64;
         while self.locations.back().is_some_and(|last| last.index >= entry.index) {
+            // A new leader replaces entries that its predecessor had not committed.
             self.locations.pop_back();
         }
         self.locations.push_back(Location { index: entry.index, sequence: self.active.sequence(), offset });
@@ -434,6 +450,7 @@ impl SegmentLog {
     /// Writes what was appended, and makes everything durable.
     pub fn sync(&mut self) -> Result<(), StoreError> {
         if self.before.is_none() && !self.buffer.is_empty() {
+            // This is the usual commit: only the active segment has changed, so one call writes and syncs it.
             self.write(|file, offset, bytes| file.write_through(offset, bytes))?;
             let unsynced = self.unsynced();
             return self.synced(&unsynced, Ok(()));

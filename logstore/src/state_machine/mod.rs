@@ -190,6 +190,7 @@ impl StateMachine {
 
     fn acquire_epoch(&mut self, branch: BranchId) -> Result<Outcome, LogError> {
         if self.is_dropped(branch) {
+            // A compute starts while its branch is being purged. A new stream would grant the old epochs again.
             return Err(LogError::Invalid { reason: format!("branch {branch} was deleted") });
         }
         if self.branches.len() >= MAX_BRANCHES && !self.branches.contains_key(&branch) {
@@ -207,15 +208,19 @@ impl StateMachine {
         }
         let Some(state) = self.branches.get_mut(&branch) else {
             if durable_lsn == Lsn::MAX {
+                // A consumer deregisters after the stream was dropped.
                 return Ok(Outcome::Reported);
             }
             return Err(LogError::Invalid { reason: format!("branch {branch} does not exist") });
         };
         if durable_lsn == Lsn::MAX {
+            // The consumer deregisters, and no longer keeps the log from being trimmed.
             state.consumers.remove(consumer);
             return Ok(Outcome::Reported);
         }
         if durable_lsn > state.end_lsn {
+            // The consumer has read another history, such as that before a restore. Its position would let the log trim
+            // bytes that the consumer has never read.
             let reason = format!(
                 "WAL consumer {consumer} reports LSN {durable_lsn}, past the end of the WAL at {}",
                 state.end_lsn
@@ -228,6 +233,7 @@ impl StateMachine {
             });
         }
         let position = state.consumers.entry(consumer.to_owned()).or_default();
+        // A delayed report, or that of a former owner of the shard, can arrive after a newer report.
         *position = durable_lsn.max(*position);
         Ok(Outcome::Reported)
     }
@@ -241,11 +247,13 @@ impl StateMachine {
     ) -> Result<Outcome, LogError> {
         let current = self.metadata.get(key);
         if current.map(|value| value.version) != expected {
+            // Another process has changed the key, or the caller repeats a swap whose answer was lost.
             return Ok(Outcome::Conflict { current: current.cloned() });
         }
         let entry_bytes = |value: &Bytes| key.len() + value.len();
         let freed = current.map_or(0, |current| entry_bytes(&current.bytes));
         let added = value.map_or(0, entry_bytes);
+        assert!(freed <= self.metadata_bytes, "{key:?} has {freed} bytes, but the map has {}", self.metadata_bytes);
         if self.metadata_bytes - freed + added > MAX_METADATA_BYTES {
             return Err(LogError::Invalid { reason: format!("cluster metadata exceeds {MAX_METADATA_BYTES} bytes") });
         }
@@ -338,9 +346,13 @@ pub fn check_append(
     end_lsn: Lsn,
 ) -> Result<(), LogError> {
     if epoch != current || epoch == Epoch::default() {
+        // A standby has taken over, or the branch was deleted or restored, and its former primary has not noticed yet.
+        // Epoch zero is never granted: it is that of a branch without a writer.
         return Err(LogError::Fenced { branch, epoch, current, end_lsn });
     }
     if start_lsn != end_lsn {
+        // The writer repeats an append whose answer was lost, or this append has overtaken an earlier one. The writer
+        // tells the two cases apart by `end_lsn`.
         return Err(LogError::Gap { branch, start_lsn, end_lsn });
     }
     Ok(())

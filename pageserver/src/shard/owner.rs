@@ -87,25 +87,31 @@ impl ManifestOwner {
             let (object, damage) =
                 found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
             let mut manifest = match of_timeline(found, first)? {
+                // The shard has had an owner: this is a restart, a move or a takeover.
                 Some(found) => split_in_place(store, checked(found).await?, layout).await?,
                 None => match branch_history::origin((store, first), branch, shard, layout).await? {
+                    // The shard results from a split, and the shard that it comes from has not been split yet.
                     Some(origin) => {
                         let origin = checked(origin).await?;
                         let heirs = layout.heirs(shard).into_iter().filter(|heir| *heir != shard);
                         split_off(store, &origin, heirs, layout).await?;
                         origin.split(shard, layout)
                     }
+                    // The branch is new.
                     None => checked(branch_history.initial_manifest((store, first), shard, layout).await?).await?,
                 },
             };
             if (manifest.branch, manifest.shard) != (branch, shard) {
+                // The manifest of another shard was copied to this key.
                 return Err(OwnerError::Misplaced { branch: manifest.branch, shard: manifest.shard });
             }
             if manifest.layout != layout {
+                // The branch has been split again since this server read the directory.
                 return Err(OwnerError::Layout { found: manifest.layout, expected: layout });
             }
             manifest.generation = manifest.generation.max(first);
             if damage.is_some() {
+                // The manifest is a kept version, and the damaged head may have had a higher generation.
                 manifest.generation.0 += SKIPPED_GENERATIONS;
                 manifest.change += SKIPPED_GENERATIONS;
             }
@@ -225,10 +231,19 @@ impl ManifestOwner {
         let mut guard = self.current.lock().await;
         let current = &mut *guard;
         if std::mem::replace(&mut current.is_in_doubt, true) {
+            // An earlier update failed or was cancelled, and its write may have reached the store.
             return Err(OwnerError::Abandoned);
         }
         let mut next = current.manifest.successor();
         change(&mut next);
+        assert!(self.is_ours(&next), "an update of {} changes its owner", self.key());
+        assert!(
+            current.manifest.durable_lsn <= next.durable_lsn,
+            "the layers of {} would end at {}, but the log may have been trimmed up to {}",
+            self.key(),
+            next.durable_lsn,
+            current.manifest.durable_lsn
+        );
         let next_name = || {
             current.next_part += 1;
             LayerName { generation: self.generation, sequence: current.next_part }
@@ -238,6 +253,7 @@ impl ManifestOwner {
         loop {
             match self.write(current, (&next, &head), &mut parts).await {
                 Ok(()) => break,
+                // The object store fails. The write is repeated until the caller gives up, as it does at a shutdown.
                 Err(OwnerError::Object(error)) if !pause(error.to_string()).await => return Err(OwnerError::Abandoned),
                 Err(OwnerError::Object(_)) => {}
                 Err(error) => return Err(error),
@@ -263,6 +279,7 @@ impl ManifestOwner {
         while current.object.bytes != *head {
             current.object = match self.store.swap(self.key(), Some(&current.object), head.clone()).await {
                 Ok(object) => object,
+                // The branch has been deleted, or the object was lost.
                 Err(SwapError::Conflict { current: None, key }) => return Err(OwnerError::Missing { key }),
                 Err(SwapError::Conflict { current: Some(object), .. }) => {
                     let (found, damage) = self.head_of(&object).await?;
@@ -270,6 +287,7 @@ impl ManifestOwner {
                     if !self.is_ours(&found) {
                         return Err(OwnerError::Lost { generation: found.generation, writer: found.writer });
                     }
+                    // The stored head is an earlier attempt of this owner whose answer was lost, or it is damaged.
                     self.note_repaired(self.rewritten(damage));
                     object
                 }
