@@ -270,3 +270,14 @@ fn what_the_metadata_map_says_of_the_archive() {
     let backwards = ArchivedRange { begin: Lsn(2), end: Lsn(1), ..range }.encode();
     assert!(ArchivedRange::decode(backwards).is_err());
 }
+
+#[test]
+fn an_entry_does_not_keep_the_buffer_of_its_request_alive() {
+    let buffer = Bytes::from(vec![7; 8 << 10]);
+    let command =
+        Command::CompareAndSwap { key: "heartbeat".to_owned(), expected: None, value: Some(buffer.slice(..16)) };
+    let (_, data) = command.encode();
+    drop(command);
+    assert!(buffer.is_unique());
+    assert_eq!(data, buffer[..16]);
+}

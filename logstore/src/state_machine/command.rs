@@ -78,7 +78,9 @@ impl Command {
                 context.push(u8::from(expected.is_some()) | u8::from(value.is_some()) << 1);
                 put_u64(&mut context, expected.unwrap_or(0));
                 put_bytes(&mut context, key.as_bytes());
-                value.clone().unwrap_or_default()
+                // A value that arrives by gRPC is a slice of a buffer of 8 KiB. The leader keeps recent entries in memory and
+                // counts only their own bytes, so each heartbeat would keep a whole buffer alive without this copy.
+                Bytes::copy_from_slice(value.as_deref().unwrap_or_default())
             }
             Command::SetMember { node_id, expected, member } => {
                 context.push(5);
