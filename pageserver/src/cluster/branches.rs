@@ -10,7 +10,7 @@ use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::MAX_SHARDS;
 use alluvium_storage::{BranchId, Lsn};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::record::{BranchRecord, LeaseRecord, MAIN_NAME, MAX_TEXT_BYTES, Placement};
@@ -20,6 +20,10 @@ use crate::compaction::Retention;
 
 /// How long the commit time of a point that was given as an LSN is waited for. It is only shown.
 const COMMIT_TIME_WITHIN: Duration = Duration::from_secs(1);
+/// The time for which a request waits for a shard that is between two page servers.
+const SHARD_MOVES_WITHIN: Duration = Duration::from_secs(3);
+/// The pause between two requests to such a shard.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Longest lease: a day. It can be renewed.
 const MAX_LEASE: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -101,6 +105,19 @@ impl Branches {
     /// In a directory, of a log and its page servers.
     pub fn new(directory: Directory, log: Arc<dyn LogClient>, pages: Arc<dyn PageClient>) -> Branches {
         Branches { directory, log, pages }
+    }
+
+    /// Returns the LSN from which the page servers keep the history of a branch.
+    async fn horizon_of(&self, branch: BranchId) -> Result<Lsn, DirectoryError> {
+        let deadline = Instant::now() + SHARD_MOVES_WITHIN;
+        loop {
+            match self.pages.status(branch).await {
+                Ok(status) => return Ok(status.horizon_lsn),
+                // The former server of a shard has released it, and the next server has not attached it yet.
+                Err(error) if error.is_transient() && Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(unanswered(error)),
+            }
+        }
     }
 
     /// Makes a branch. Page servers begin to serve it within a second.
@@ -214,7 +231,7 @@ impl Branches {
             true => Ok(()),
             false => refused(format!("history of branch {} from before {horizon} is not kept", record.name)),
         };
-        kept_from(self.pages.status(record.branch).await.map_err(unanswered)?.horizon_lsn)?;
+        kept_from(self.horizon_of(record.branch).await?)?;
         let before = snapshot.leases.get(&(record.branch, name.to_owned())).copied();
         let lease = LeaseRecord { lsn, until };
         self.directory.change_lease(record.branch, name, &|_| Ok(Some(lease))).await?;
@@ -317,7 +334,7 @@ impl Branches {
     ) -> Result<Located, DirectoryError> {
         let log = log_of(snapshot, parent.branch, self.log.clone())?;
         let end = log.status(parent.branch).await?.durable_lsn;
-        let horizon = self.pages.status(parent.branch).await.map_err(unanswered)?.horizon_lsn;
+        let horizon = self.horizon_of(parent.branch).await?;
         let lsn = match point {
             BranchPoint::Now => end,
             BranchPoint::At(lsn) => lsn,

@@ -153,8 +153,6 @@ async fn create(plane: &Plane, admin: &Branches, name: &str) -> BranchId {
 
 async fn use_branches(plane: &Arc<Plane>) {
     let sim = &plane.sim;
-    // The creation of a branch can be refused while the servers are still sharing out the shards of its parent.
-    sim.sleep(6_000).await;
     let admin = Branches::new(plane.directory.clone(), plane.log.clone(), plane.pages.clone());
     let mut ids = Vec::new();
     for name in ["a", "b", "c"] {
