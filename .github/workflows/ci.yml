@@ -34,6 +34,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The gate checks the messages of new commits.
+          fetch-depth: 0
       - uses: actions/cache@v4
         with:
           path: |

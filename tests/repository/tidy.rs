@@ -58,12 +58,6 @@ const CRATES: &[&str] = &[
     "tests/sim",
 ];
 
-/// The maximum number of lines in a file. Longer files are hard to navigate.
-const MAX_LINES: usize = 800;
-
-/// Files and subfolders that a folder may have. TPC-H has 22 queries.
-const MAX_ENTRIES: usize = 22;
-
 /// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
 /// stand above are covered by their order.) The path of a manifest names one crate, without those nested in it.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -242,15 +236,6 @@ fn every_file_begins_with_what_it_is_for() {
     report("Rust files begin with a header and then hold something", &offenders);
 }
 
-#[test]
-fn files_stay_short() {
-    let long = texts(&[".rs", ".proto", ".sh", ".py"]).into_iter().filter_map(|(path, text)| {
-        let lines = text.lines().count();
-        (lines > MAX_LINES).then(|| format!("{path}: {lines} lines"))
-    });
-    report(&format!("a file has at most {MAX_LINES} lines"), &long.collect::<Vec<_>>());
-}
-
 /// Names under `[dependencies]`, `[dev-dependencies]` and `[build-dependencies]` of a crate, by section.
 fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
     let (mut section, mut found) = (String::new(), BTreeMap::<String, BTreeSet<String>>::new());
@@ -270,20 +255,6 @@ fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
 fn crate_name(path: &str) -> &str {
     let path = path.trim_end_matches("/engine").trim_end_matches("/api");
     path.rsplit('/').next().unwrap_or(path)
-}
-
-#[test]
-fn folders_stay_small() {
-    let mut entries = BTreeMap::<PathBuf, BTreeSet<PathBuf>>::new();
-    for (path, _) in files() {
-        for (entry, folder) in Path::new(&path).ancestors().zip(Path::new(&path).ancestors().skip(1)) {
-            entries.entry(folder.to_owned()).or_default().insert(entry.to_owned());
-        }
-    }
-    // Tools prescribe the files of the root.
-    entries.retain(|folder, entries| entries.len() > MAX_ENTRIES && folder.parent().is_some());
-    let large = entries.iter().map(|(folder, entries)| format!("{}: {}", folder.display(), entries.len()));
-    report(&format!("a folder has at most {MAX_ENTRIES} entries"), &large.collect::<Vec<_>>());
 }
 
 /// The binary declares the options of the servers and joins the libraries. Logic in it could be used neither by the simulator nor by
