@@ -14,7 +14,6 @@ const REAL: Kind = Kind::Real;
 pub const ACCEPTED: &[Definition] = &[
     of_server(accepted("autovacuum_vacuum_scale_factor", REAL, "0.2")),
     of_server(accepted("autovacuum_vacuum_threshold", integer(0, 2_147_483_647, Unit::None), "50")),
-    accepted("check_function_bodies", Kind::Bool, "on"),
     accepted("client_connection_check_interval", integer(0, 2_147_483_647, Unit::Milliseconds), "0"),
     accepted("constraint_exclusion", Kind::Enum(&["partition", "on", "off"]), "partition"),
     accepted("cpu_index_tuple_cost", REAL, "0.005"),

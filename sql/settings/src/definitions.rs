@@ -143,6 +143,7 @@ const OWN: &[Definition] = &[
         "Time between two automatic runs of ANALYZE on a table that is written to without pause.",
     )),
     user("bytea_output", Kind::Enum(&["escape", "hex"]), "hex", "Output format of bytea."),
+    user("check_function_bodies", Kind::Bool, "on", "Whether the body of a routine is checked when it is created."),
     reported(user("client_encoding", Kind::Encoding, "UTF8", "Encoding of the client.")),
     user(
         "client_min_messages",
