@@ -17,7 +17,7 @@
 //! more than were there at that time.
 //!
 //! Cost: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
-//! causes at most `1 / image_ratio` bytes of images.
+//! causes at most `image_ratio` bytes of images.
 //!
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
 //! shard's owner: the result has holes there ([`crate::damage`]).
