@@ -261,7 +261,7 @@ impl Session {
     }
 
     /// SET TRANSACTION SNAPSHOT.
-    pub fn import_snapshot(&mut self, name: &str) -> Result<()> {
+    pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<()> {
         self.check_not_failed()?;
         let Some(open) = self.block.open() else { return Err(no_transaction("SET TRANSACTION SNAPSHOT")) };
         if open.started || !open.savepoints.is_empty() {
@@ -515,7 +515,7 @@ impl Session {
 
     /// Makes the running transaction read at the time of the setting, if it has a value and no statement has run yet.
     #[cold]
-    pub(crate) fn follow_as_of(&mut self, is_started: bool) -> Result<()> {
+    fn follow_as_of(&mut self, is_started: bool) -> Result<()> {
         let transaction = |session: &Session| session.block.runner().expect("a transaction runs").transaction.clone();
         let wanted = self.context.settings().typed().as_of.clone();
         let Some(text) = wanted.filter(|_| !is_started) else {
@@ -539,11 +539,7 @@ fn missing_savepoint(name: &str) -> SqlError {
 /// Waits for the safe snapshot that DEFERRABLE or `alluvium.read_after` asks of a serializable transaction. It precedes the first
 /// table lock, for which the awaited transactions might wait in turn.
 #[cold]
-pub(crate) fn defer_snapshot(
-    context: &SessionContext,
-    transaction: &dyn Transaction,
-    deferrable: Option<bool>,
-) -> Result<()> {
+fn defer_snapshot(context: &SessionContext, transaction: &dyn Transaction, deferrable: Option<bool>) -> Result<()> {
     if !transaction.options().read_only {
         return Ok(());
     }

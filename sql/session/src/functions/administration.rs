@@ -1,4 +1,4 @@
-//! The functions that reset statistics and reload the configuration.
+//! The functions that reset statistics, reload the configuration, and report a replica's progress.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::Datum;

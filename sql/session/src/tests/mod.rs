@@ -10,6 +10,7 @@ mod oids;
 mod plan_history;
 mod plan_variants;
 mod planning_effort;
+mod services;
 mod statement_statistics;
 mod window_memory;
 
