@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use alluvium_advisor::AdvisorService;
 use alluvium_decoding::slots::Slots;
-use alluvium_inspection::InspectionService;
 use alluvium_jobs::JobService;
 use alluvium_maintenance::{AutoAnalyzeSettings, MaintenanceService};
 use alluvium_replication::{ReplicationService, SubscriptionHost, subscription_home};
@@ -34,7 +33,6 @@ pub fn with_services(server: Server, options: ServiceOptions) -> Server {
     let ServiceOptions { slots, subscription_host, auto_analyze } = options;
     server
         .with_service(AdvisorService::default())
-        .with_service(InspectionService)
         .with_service(JobService::new(subscription_home))
         .with_service(MaintenanceService::new(auto_analyze))
         .with_service(ReplicationService::new(slots, subscription_host))

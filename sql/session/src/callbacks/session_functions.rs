@@ -26,6 +26,7 @@ use crate::context::service::ServiceCall;
 use crate::context::{SessionContext, formats_of};
 use crate::format::Severity;
 use crate::functions::administration::{configuration_time, recovery_information, reload_configuration, reset_usage};
+use crate::functions::check::check_consistency;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
 use crate::functions::locks::{blockers_of, call_advisory_function};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
@@ -347,6 +348,10 @@ impl SessionFunctions for SessionContext {
 
     fn vacate_database(&self, database: u32, force: bool) -> Result<usize> {
         vacate(self, database, force)
+    }
+
+    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+        check_consistency(self, relation, context)
     }
 
     fn ask_service(

@@ -1,6 +1,7 @@
 //! The built-in functions that need a session. `sql/session/src/callbacks/session_functions.rs` dispatches to them.
 
 pub(crate) mod administration;
+pub(crate) mod check;
 pub(crate) mod large_objects;
 pub(crate) mod locks;
 pub(crate) mod sequences;

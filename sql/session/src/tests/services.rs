@@ -85,5 +85,5 @@ fn state_ends_with_its_transaction_or_its_session() {
 
 #[test]
 fn a_request_without_its_service_is_refused() {
-    assert_eq!(query(&mut connect(&server()), "SELECT * FROM alluvium_check()"), "0A000");
+    assert_eq!(query(&mut connect(&server()), "SELECT * FROM pg_control_system()"), "0A000");
 }

@@ -235,6 +235,10 @@ pub trait SessionFunctions: Send + Sync {
     fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
         Ok(0)
     }
+    /// The rows of `alluvium_check`: of one relation, or of everything.
+    fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
+    }
     /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
     /// [`EvalContext::ask_service`] is the typed form of this method.
     fn ask_service(

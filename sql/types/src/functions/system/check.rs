@@ -71,7 +71,7 @@ fn recall(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 }
 
 fn check(context: &EvalContext, relation: Option<u32>) -> Result<FunctionRows> {
-    Ok(Box::new(context.ask_service(CheckConsistency { relation }, &[])?.into_iter().map(Ok)))
+    Ok(Box::new(context.session.check(relation, context)?.into_iter().map(Ok)))
 }
 
 /// The request for the row of `alluvium_vector_recall`.
@@ -89,19 +89,5 @@ impl ServiceRequest for MeasureRecall {
 
     fn without_service() -> Result<Self::Answer> {
         Err(SqlError::unsupported("measuring an index without its service"))
-    }
-}
-
-/// The request for the rows of `alluvium_check`.
-pub struct CheckConsistency {
-    /// The OID of the relation to check, or `None` for everything that the store holds.
-    pub relation: Option<u32>,
-}
-
-impl ServiceRequest for CheckConsistency {
-    type Answer = Vec<Row>;
-
-    fn without_service() -> Result<Self::Answer> {
-        Err(SqlError::unsupported("alluvium_check without its service"))
     }
 }

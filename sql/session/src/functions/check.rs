@@ -7,24 +7,14 @@ use alluvium_base::store::{PageProblem, Statement};
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Index, Relation, Table};
-use alluvium_session::{Registry, Service, SessionContext};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::system::check::CheckConsistency;
 use alluvium_types::{Datum, Row};
+
+use crate::context::SessionContext;
 
 /// Problems told by one call; a database with more needs a restore, not a longer list.
 const MAX_PROBLEMS: usize = 1_000;
-
-/// The service that answers `alluvium_check`.
-pub struct InspectionService;
-
-impl Service for InspectionService {
-    fn register(&self, registry: &mut Registry) {
-        registry
-            .request::<CheckConsistency>(|request, call| check_consistency(call.context, request.relation, call.eval));
-    }
-}
 
 /// Collects problems up to the limit.
 struct Problems {
@@ -56,7 +46,11 @@ struct Named {
 
 /// Checks one relation, or everything that the store holds, in a statement of its own: the
 /// rows that `alluvium_check` answers.
-fn check_consistency(context: &SessionContext, relation: Option<u32>, caller: &EvalContext) -> Result<Vec<Row>> {
+pub(crate) fn check_consistency(
+    context: &SessionContext,
+    relation: Option<u32>,
+    caller: &EvalContext,
+) -> Result<Vec<Row>> {
     let transaction =
         context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
     let statement = transaction.begin_query()?;
