@@ -22,7 +22,7 @@ use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects};
 use crate::demand::Demand;
 use crate::read::caches::Caches;
-use crate::server::{PageServer, StartError};
+use crate::server::{PageServer, ShardProblem, StartError};
 use crate::shard::Shard;
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::error::{OwnerError, of_timeline};
@@ -348,8 +348,8 @@ impl PageHost {
         join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard, true))).await;
     }
 
-    /// Descriptions of the problems of the shards served here.
-    pub fn problems(&self) -> Vec<String> {
+    /// The problems of the shards served here.
+    pub fn problems(&self) -> Vec<ShardProblem> {
         self.shards.read().values().flat_map(|served| served.server.problems()).collect()
     }
 

@@ -1,5 +1,6 @@
 //! A running page server: its tasks, its clients, its end.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -8,7 +9,7 @@ use alluvium_storage::commit::Moment;
 use alluvium_storage::layer::DiskCache;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::ObjectStore;
-use alluvium_storage::{BranchId, Lsn, PageNo};
+use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -17,13 +18,14 @@ use uuid::Uuid;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::config::PageServerConfig;
-use crate::damage::scrub::{self, ScrubReport};
-use crate::damage::{Damage, ShardCheck};
+use crate::damage::scrub::ScrubReport;
+use crate::damage::{Damage, ShardCheck, scrub};
 use crate::read::caches::Caches;
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
 use crate::shard::usage::ShardUsage;
-use crate::tasks::{self, Compactor};
+use crate::tasks;
+use crate::tasks::Compactor;
 
 /// Why a page server does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -157,15 +159,14 @@ impl PageServer {
         self.shard.is_stranded()
     }
 
-    /// Descriptions of the problems that keep the shard from being served. Damage does not: see [`PageServer::damage`].
-    pub fn problems(&self) -> Vec<String> {
-        let config = self.config();
-        let shard = format!("shard {} of branch {}", config.shard, config.branch);
-        match (self.is_lost(), self.is_stranded()) {
-            (true, _) => vec![format!("another page server has taken {shard} over")],
-            (_, true) => vec![format!("{shard}: the WAL from {} on has been trimmed (removed)", self.ingested())],
-            _ => Vec::new(),
-        }
+    /// The problems that keep the shard from being served. Damage does not: see [`PageServer::damage`].
+    pub fn problems(&self) -> Vec<ShardProblem> {
+        let fault = match (self.is_lost(), self.is_stranded()) {
+            (true, _) => ShardFault::Lost,
+            (_, true) => ShardFault::Stranded(self.ingested()),
+            _ => return Vec::new(),
+        };
+        vec![ShardProblem { branch: self.config().branch, shard: self.config().shard, fault }]
     }
 
     /// Reads the shard's first page as a client would, and returns how far the log has been received. Damage has its own report.
@@ -312,5 +313,35 @@ impl PageClient for LocalPageClient {
             layers: view.layers().all().len() as u64,
             store_fails: self.shard.store_fails(),
         })
+    }
+}
+
+/// A shard that this page server cannot serve.
+#[derive(Clone, Copy, Debug)]
+pub struct ShardProblem {
+    /// The branch of the shard.
+    pub branch: BranchId,
+    /// The shard's number within the branch.
+    pub shard: ShardId,
+    /// The reason why the shard is not served.
+    pub fault: ShardFault,
+}
+
+/// The reason of a [`ShardProblem`].
+#[derive(Clone, Copy, Debug)]
+pub enum ShardFault {
+    /// Another page server owns the shard now.
+    Lost,
+    /// The shard needs the log from this position on, and that log is gone.
+    Stranded(Lsn),
+}
+
+impl fmt::Display for ShardProblem {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shard = format!("shard {} of branch {}", self.shard, self.branch);
+        match self.fault {
+            ShardFault::Lost => write!(formatter, "another page server has taken {shard} over"),
+            ShardFault::Stranded(lsn) => write!(formatter, "{shard}: the WAL from {lsn} on has been trimmed (removed)"),
+        }
     }
 }

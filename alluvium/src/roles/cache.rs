@@ -66,7 +66,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), CommandError> {
     if max_memory_bytes < memory_bytes {
         return Err(command_error!("--max-memory must not be less than --memory"));
     }
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| shell::reachable(address));

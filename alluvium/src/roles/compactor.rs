@@ -29,7 +29,7 @@ pub async fn serve(
     store: StoreArguments,
     memory: u64,
 ) -> Result<(), CommandError> {
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     let cluster = options.cluster()?;
     options.renew_certificates(&cluster)?;

@@ -171,7 +171,7 @@ pub fn run(arguments: ComputeArguments) -> Result<(), CommandError> {
 async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let least_bytes = arguments.tiers.min_memory_bytes(arguments.memory)?;
     let masters = arguments.s3.encryption.masters()?;
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     // Also on loopback: a proxy on this machine would make every client a superuser.
     let settings = arguments.front.open(Authentication::ScramSha256)?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;

@@ -74,7 +74,7 @@ pub fn run(arguments: ControlArguments) -> Result<(), CommandError> {
 }
 
 async fn serve(arguments: ControlArguments) -> Result<(), CommandError> {
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let access = alluvium_admin::read_tokens(&arguments.tokens)?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let mut stop = shell::Signals::noted()?;

@@ -115,7 +115,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     #[expect(clippy::disallowed_methods, reason = "how long the start took, for the log")]
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let settings = arguments.front.open(arguments.authentication())?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;

@@ -116,7 +116,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
             "without --store WAL is not archived: the database does not survive the loss of the log nodes' disks"
         );
     }
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let listen = match listen {
         Some(listen) => listen,
         None => resolve(&own)?,

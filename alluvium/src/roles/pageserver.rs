@@ -152,7 +152,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
             arguments.listen
         ));
     }
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| address.to_string());

@@ -90,7 +90,7 @@ pub fn run(arguments: StandbyArguments) -> Result<(), CommandError> {
 }
 
 async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
-    let metrics = alluvium_control::metrics::install().map_err(CommandError::new)?;
+    let metrics = alluvium_control::metrics::install()?;
     let backups = open_backups(&arguments.backup_s3.or(&arguments.s3), &arguments.from)?;
     check_if_reachable(backups.objects()).await?;
     let settings = arguments.front.open(Authentication::ScramSha256)?;

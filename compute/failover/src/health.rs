@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::health::subject_of;
+use alluvium_cluster::health::events::Severity;
+use alluvium_cluster::health::{Problem, ProblemKind};
 use alluvium_cluster::log_service::log_status;
-use alluvium_cluster::{Computes, InstanceType, NodeState};
+use alluvium_cluster::{Computes, InstanceType, NodeState, Refusal, RefusalKind};
 use alluvium_compute::Compute;
 use alluvium_logstore::client::BranchStatus;
 use alluvium_pageserver::client::{PageClient, PageServerStatus};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_pageserver::server::{ShardFault, ShardProblem};
 use tokio::time::timeout;
 
 use crate::Served;
@@ -19,6 +21,10 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const LAG_WARNING_BYTES: u64 = 256 << 20;
 /// A standby that is further behind would take long to take over.
 pub(crate) const MAX_READY_LAG_BYTES: u64 = 64 << 20;
+
+/// The subjects of the problems that concern a whole tier.
+const COMPUTE: &str = "compute";
+const PAGES: &str = "pages";
 
 /// The result of one health check.
 #[derive(Default)]
@@ -32,15 +38,16 @@ pub struct Assessment {
     /// Log that they have read and not stored in layers.
     pub flush_lag_bytes: u64,
     /// The reasons why the process is unhealthy.
-    pub problems: Vec<String>,
+    pub problems: Vec<Problem>,
     /// Conditions that need attention, while the process is healthy.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Problem>,
 }
 
-async fn ask<T, E: ToString>(request: impl Future<Output = Result<T, E>>) -> Result<T, String> {
+async fn ask<T, E: ToString>(request: impl Future<Output = Result<T, E>>) -> Result<T, Refusal> {
+    let unavailable = |reason| Refusal::new(RefusalKind::Unavailable, reason);
     match timeout(ANSWER_WITHIN, request).await {
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("health check timed out after {} s", ANSWER_WITHIN.as_secs())),
+        Ok(answer) => answer.map_err(|error| unavailable(error.to_string())),
+        Err(_) => Err(unavailable(format!("health check timed out after {} s", ANSWER_WITHIN.as_secs()))),
     }
 }
 
@@ -51,19 +58,26 @@ impl Assessment {
         let own_end = served.compute.as_ref().map(|compute| compute.positions().2);
         let pages = async { Some(ask(pages?.status(branch)).await) };
         let (log, pages) = tokio::join!(ask(log_status(&*served.log, branch)), pages);
-        let mut note = |tier: &str, reason: String| found.problems.push(format!("{tier} does not answer: {reason}"));
-        let log = log.map_err(|reason| note("the log service", reason)).ok();
+        if let Err(reason) = &log {
+            found.problems.push(Problem::log_unreachable(format!("the log service does not answer: {reason}")));
+        }
+        let log = log.ok();
         // Page servers are found by the log service: without it, nothing is known of them.
         let pages = pages.filter(|pages| pages.is_ok() || log.is_some());
-        let pages = pages.and_then(|pages| pages.map_err(|reason| note("the page server", reason)).ok());
+        if let Some(Err(reason)) = &pages {
+            found.fail(ProblemKind::PagesUnreachable, PAGES, format!("the page server does not answer: {reason}"));
+        }
+        let pages = pages.and_then(Result::ok);
         if let Some(compute) = &served.compute {
             found.add_compute(compute);
         }
         if let Some(log) = &log {
-            found
-                .warnings
-                .extend(log.silent_nodes.iter().map(|address| format!("log node {address} is not responding")));
-            found.warnings.extend(log.full_nodes.iter().map(|address| format!("log node {address} has a full disk")));
+            for address in &log.silent_nodes {
+                found.warn(ProblemKind::LogNodeSilent, address, format!("log node {address} is not responding"));
+            }
+            for address in &log.full_nodes {
+                found.warn(ProblemKind::LogNodeFull, address, format!("log node {address} has a full disk"));
+            }
         }
         if let Some(pages) = &pages {
             found.add_pages(pages, log.as_ref().map(|log| log.durable_lsn).or(own_end).map_or(0, |end| end.0));
@@ -71,20 +85,37 @@ impl Assessment {
         Assessment { log, pages, ..found }
     }
 
+    fn fail(&mut self, kind: ProblemKind, subject: &str, message: String) {
+        self.problems.push(Problem::new(Severity::Error, kind, subject, message));
+    }
+
+    fn warn(&mut self, kind: ProblemKind, subject: &str, message: String) {
+        self.warnings.push(Problem::new(Severity::Warning, kind, subject, message));
+    }
+
     fn add_compute(&mut self, compute: &Compute) {
         if let Some(reason) = compute.failure() {
-            self.problems.push(format!("the compute has stopped accepting writes: {reason}"));
+            self.fail(
+                ProblemKind::ComputeFailed,
+                COMPUTE,
+                format!("the compute has stopped accepting writes: {reason}"),
+            );
         }
         if compute.log_is_full() {
-            self.problems.push("commits are refused: the log service is out of space".to_owned());
+            self.fail(ProblemKind::LogFull, "log", "commits are refused: the log service is out of space".to_owned());
         }
         if let Some(doubt) = compute.doubt() {
-            let reasons = if doubt.is_overdue { &mut self.problems } else { &mut self.warnings };
-            reasons.push(format!("statements wait: the log has not confirmed this primary for {:.1?}", doubt.silence));
+            let add = if doubt.is_overdue { Assessment::fail } else { Assessment::warn };
+            let message = format!("statements wait: the log has not confirmed this primary for {:.1?}", doubt.silence);
+            add(self, ProblemKind::PrimaryInDoubt, COMPUTE, message);
         }
         for limit in compute.log_limits() {
             let (component, bytes, reason) = (limit.component, limit.lag_bytes, limit.reason);
-            self.warnings.push(format!("writes are throttled by {component}: {bytes} bytes of {reason}"));
+            self.warn(
+                ProblemKind::WritesThrottled,
+                &component,
+                format!("writes are throttled by {component}: {bytes} bytes of {reason}"),
+            );
         }
     }
 
@@ -93,21 +124,44 @@ impl Assessment {
         self.ingest_lag_bytes = log_end.saturating_sub(pages.ingested_lsn.0);
         self.flush_lag_bytes = pages.ingested_lsn.0.saturating_sub(pages.durable_lsn.0);
         if pages.store_fails {
-            self.warnings.push("writes to the object store fail: page servers keep the data on local disk".to_owned());
+            self.warn(
+                ProblemKind::StoreFailing,
+                PAGES,
+                "writes to the object store fail: page servers keep the data on local disk".to_owned(),
+            );
         }
         if self.ingest_lag_bytes > LAG_WARNING_BYTES {
-            self.warnings.push(format!("the page server is {} bytes behind the log", self.ingest_lag_bytes));
+            self.warn(
+                ProblemKind::IngestLag,
+                PAGES,
+                format!("the page server is {} bytes behind the log", self.ingest_lag_bytes),
+            );
         }
         if self.flush_lag_bytes > LAG_WARNING_BYTES {
-            self.warnings.push(format!("{} bytes of WAL are not on the object store yet", self.flush_lag_bytes));
+            self.warn(
+                ProblemKind::FlushLag,
+                PAGES,
+                format!("{} bytes of WAL are not on the object store yet", self.flush_lag_bytes),
+            );
+        }
+    }
+
+    /// Adds the problems of a page server that runs in this process.
+    pub fn add_shards(&mut self, problems: Vec<ShardProblem>) {
+        for problem in problems {
+            let kind = match problem.fault {
+                ShardFault::Lost => ProblemKind::ShardLost,
+                ShardFault::Stranded(_) => ProblemKind::ShardStranded,
+            };
+            self.fail(kind, &format!("{}/{}", problem.branch, problem.shard), problem.to_string());
         }
     }
 
     /// Adds the reasons that another process gives as warnings, except for those that are known here.
-    pub fn add_reported(&mut self, reasons: Vec<String>) {
+    pub fn add_reported(&mut self, reasons: Vec<Problem>) {
         for reason in reasons {
-            if !self.problems.iter().chain(&self.warnings).any(|known| subject_of(known) == subject_of(&reason)) {
-                self.warnings.push(reason);
+            if !self.problems.iter().chain(&self.warnings).any(|known| known.is_same(&reason)) {
+                self.warnings.push(Problem { severity: Severity::Warning, ..reason });
             }
         }
     }

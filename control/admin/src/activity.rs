@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_cluster::health::Problem;
 use alluvium_cluster::{Computes, NodeState};
-use alluvium_control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
+use alluvium_control::status::{ActivityStatus, ClusterStatus, ColumnarStatus, StatementStatus};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_process::http;
 use alluvium_session::Server;
@@ -48,14 +49,14 @@ pub fn of(server: &Arc<Server>) -> ActivityStatus {
     }
 }
 
-/// The activity of the main branch's primary and the reasons of its status, from its admin port. `None` if there is none, or it does not answer.
-pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<(ActivityStatus, Vec<String>)> {
+/// The activity of the main branch's primary and the problems of its status, from its admin port. `None` if there is none, or it does not answer.
+pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<(ActivityStatus, Vec<Problem>)> {
     let (instances, _) = computes.instances().await.ok()?;
     let mut nodes =
         instances.iter().filter(|instance| instance.branch_name == MAIN_NAME).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
     let request = http::to_tier(secret, reqwest::Method::GET, &primary.node.admin_address, "/v1/status").ok()?;
     let (_, body) = http::send(request.bearer_auth(status_token(secret)), MAX_STATUS_BYTES).await.ok()?;
-    let mut status: serde_json::Value = serde_json::from_slice(&body).ok()?;
-    serde_json::from_value(status["activity"].take()).ok().zip(serde_json::from_value(status["reasons"].take()).ok())
+    let status: ClusterStatus = serde_json::from_slice(&body).ok()?;
+    Some((status.activity?, status.problems))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_cluster::health::events::Severity;
 use alluvium_cluster::health::monitor::Monitor;
-use alluvium_cluster::health::{Health, Problem};
+use alluvium_cluster::health::{Health, Problem, ProblemKind};
 use alluvium_cluster::{Refusal, RefusalKind, TierClient};
 use alluvium_control::admin::{Admin, ErrorBody};
 use alluvium_control::console::{Backend, Console, Question, SqlStream, SqlTarget};
@@ -71,6 +71,10 @@ impl ClusterTiers {
     }
 }
 
+fn unavailable(error: impl ToString) -> Refusal {
+    Refusal::new(RefusalKind::Unavailable, error.to_string())
+}
+
 fn refusal(error: LogError) -> Refusal {
     let is_refused = matches!(error, LogError::Invalid { .. });
     Refusal::new(if is_refused { RefusalKind::FailedPrecondition } else { RefusalKind::Unavailable }, error.to_string())
@@ -114,14 +118,11 @@ impl TierClient for ClusterTiers {
         }
     }
 
-    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), String> {
+    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), Refusal> {
         match &self.reach {
-            Reach::Remote { cluster, .. } => cluster
-                .jobs(address)
-                .map_err(|error| error.to_string())?
-                .list()
-                .await
-                .map_err(|error| error.to_string()),
+            Reach::Remote { cluster, .. } => {
+                cluster.jobs(address).map_err(unavailable)?.list().await.map_err(unavailable)
+            }
             // Its page server compacts by itself.
             Reach::Local { .. } => Ok(Default::default()),
         }
@@ -135,19 +136,22 @@ impl Backend for ClusterTiers {
         let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::ArchiveLagRecord::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
-            status.reasons.push(
-                "the log archive is late: disaster recovery would lose more than --archive-within of commits"
-                    .to_owned(),
-            );
+            let message = "the log archive is late: disaster recovery would lose more than --archive-within of commits";
+            status.problems.push(Problem::new(
+                Severity::Warning,
+                ProblemKind::ArchiveOverdue,
+                "archive",
+                message.to_owned(),
+            ));
         }
         let severity = if status.healthy { Severity::Warning } else { Severity::Error };
-        let problems = status.reasons.into_iter().map(|reason| Problem::of_reason(severity, reason)).collect();
+        let problems = status.problems.into_iter().map(|problem| Problem { severity, ..problem }).collect();
         let mut health = Health { problems, ..Health::default() };
         log.into_iter().for_each(|log| health.add_log_nodes(log));
         health
     }
 
-    async fn check_write_address(&self) -> Result<(), String> {
+    async fn check_write_address(&self) -> Result<(), Refusal> {
         let Some(address) = &self.checked_address else { return Ok(()) };
         // A load balancer accepts connections also when it reaches no compute.
         let answered = async {
@@ -156,7 +160,9 @@ impl Backend for ClusterTiers {
             stream.read_u8().await
         };
         let answered = timeout(ANSWER_WITHIN, answered).await.unwrap_or_else(|late| Err(late.into()));
-        answered.map(drop).map_err(|error| format!("no compute is reachable at the write address {address}: {error}"))
+        answered
+            .map(drop)
+            .map_err(|error| unavailable(format!("no compute is reachable at the write address {address}: {error}")))
     }
 
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody> {

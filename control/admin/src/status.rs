@@ -14,6 +14,7 @@ use alluvium_failover::health::Assessment;
 use alluvium_logstore::client::LogClient;
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
+use alluvium_pageserver::server::ShardProblem;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;
@@ -38,7 +39,7 @@ pub struct Tiers {
     pub served: watch::Receiver<Served>,
     pub pages: Option<Arc<dyn PageClient>>,
     /// The problems reported by the page server in this process.
-    pub page_problems: Option<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
+    pub page_problems: Option<Box<dyn Fn() -> Vec<ShardProblem> + Send + Sync>>,
     /// The directory of computes and the secret for asking the primary, in a process without a compute.
     pub computes: Option<(Arc<Computes>, Secret)>,
 }
@@ -87,13 +88,18 @@ impl StatusSource for Tiers {
         };
         let (activity, reasons_of_primary) = of_primary.unzip();
         let mut found = Assessment::of(&served, self.pages.as_deref()).await;
-        found.problems.extend(self.page_problems.iter().flat_map(|problems| problems()));
+        if let Some(problems) = &self.page_problems {
+            found.add_shards(problems());
+        }
         // Only the primary knows that its writers are slowed or refused.
         found.add_reported(reasons_of_primary.unwrap_or_default());
+        let healthy = found.problems.is_empty();
+        let problems = [found.problems, found.warnings].concat();
         ClusterStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            healthy: found.problems.is_empty(),
-            reasons: [found.problems, found.warnings].concat(),
+            healthy,
+            reasons: problems.iter().map(|problem| problem.message.clone()).collect(),
+            problems,
             compute: served.compute.as_ref().map(|compute| compute_status(compute, served.branch)),
             activity,
             log: found.log.map(|log| LogStatus {

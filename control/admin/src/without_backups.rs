@@ -21,7 +21,7 @@ impl Inspector for NoInspector {
         unreachable!("only a service with a store of backups checks its key")
     }
 
-    async fn fetch_metrics(&self, _: &str) -> Result<String, String> {
+    async fn fetch_metrics(&self, _: &str) -> Result<String, BackupError> {
         unreachable!("only a service with a store of backups watches standbys")
     }
 

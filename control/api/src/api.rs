@@ -58,9 +58,20 @@ struct Selector {
     max_lag_bytes: u64,
 }
 
+/// The part of a query that the caller must correct.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum InvalidSelector {
+    /// The value of `lag` is no size.
+    #[error("{0}: expected a number of bytes, or a size such as 16MB")]
+    Lag(String),
+    /// The parameter is unknown or has no value.
+    #[error("invalid parameter {0}: use branch=NAME, instance=NAME or lag=SIZE")]
+    Parameter(String),
+}
+
 impl Selector {
     /// An unknown parameter is an error: ignoring a misspelled one would select the computes of another branch.
-    fn parse(query: &str) -> Result<Selector, String> {
+    fn parse(query: &str) -> Result<Selector, InvalidSelector> {
         let mut selector = Selector { branch: None, instance: None, max_lag_bytes: u64::MAX };
         for part in query.split('&').filter(|part| !part.is_empty()) {
             match part
@@ -71,10 +82,9 @@ impl Selector {
                 Some(("branch", name)) => selector.branch = Some(name),
                 Some(("instance", name)) => selector.instance = Some(name),
                 Some(("lag", size)) => {
-                    selector.max_lag_bytes = bytes(&size)
-                        .ok_or_else(|| format!("{part}: expected a number of bytes, or a size such as 16MB\n"))?;
+                    selector.max_lag_bytes = bytes(&size).ok_or_else(|| InvalidSelector::Lag(part.to_owned()))?;
                 }
-                _ => return Err(format!("invalid parameter {part}: use branch=NAME, instance=NAME or lag=SIZE\n")),
+                _ => return Err(InvalidSelector::Parameter(part.to_owned())),
             }
         }
         if selector.instance.is_none() {
@@ -99,7 +109,7 @@ async fn role(
 ) -> (StatusCode, String) {
     let selector = match Selector::parse(uri.query().unwrap_or_default()) {
         Ok(selector) => selector,
-        Err(message) => return (StatusCode::BAD_REQUEST, message),
+        Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
     };
     let ((role, assignment), lag_bytes) = (shared.source.role(), shared.source.lag_bytes());
     if role != Role::None && !selector.selects(&assignment) {

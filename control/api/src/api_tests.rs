@@ -35,6 +35,7 @@ fn state(reasons: &[&str]) -> ClusterStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         healthy: reasons.is_empty(),
         reasons: reasons.iter().map(|&reason| reason.to_owned()).collect(),
+        problems: Vec::new(),
         compute: Some(ComputeStatus {
             role: "PRIMARY".to_owned(),
             branch: 1,

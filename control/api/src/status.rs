@@ -1,6 +1,7 @@
 //! Status of the tiers. LSNs are given as text, as everywhere, and lags in bytes beside them, so that
 //! no hexadecimal numbers need subtracting.
 
+use alluvium_cluster::health::Problem;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,9 @@ pub struct ClusterStatus {
     pub healthy: bool,
     /// Why it is not, or what will become a problem: one sentence each. Empty when all is well.
     pub reasons: Vec<String>,
+    /// Those of the reasons that concern a branch's tiers, with the kinds and subjects by which another process recognizes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// The SQL tier; absent in a process that has none.
     pub compute: Option<ComputeStatus>,
     /// Client activity; absent if no compute is reachable.

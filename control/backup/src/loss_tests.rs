@@ -547,7 +547,7 @@ impl Inspector for SilentLog {
         unreachable!("a recovery opens no store of backups")
     }
 
-    async fn fetch_metrics(&self, _: &str) -> Result<String, String> {
+    async fn fetch_metrics(&self, _: &str) -> Result<String, BackupError> {
         unreachable!("a recovery asks no standby")
     }
 

@@ -121,23 +121,27 @@ pub async fn confirm_no_leader<F: Future<Output = Option<Result<bool, LogError>>
     addresses: &[String],
     mut is_known: bool,
     ask: impl Fn(String) -> F,
-) -> Result<(), String> {
+) -> Result<(), BackupError> {
     for address in addresses {
         let Some(answer) = ask(address.clone()).await else { continue };
         match answer {
             Ok(false) => is_known = true,
-            Ok(true) => return Err(format!("the log is running: log node {address} reports a Raft leader")),
+            Ok(true) => {
+                return Err(BackupError::Refused(format!(
+                    "the log is running: log node {address} reports a Raft leader"
+                )));
+            }
             Err(error) => {
-                return Err(format!(
+                return Err(BackupError::Refused(format!(
                     "the log may be running: {address} accepts connections, but its status request failed ({error}). Check the token and \
                      the options for TLS"
-                ));
+                )));
             }
         }
     }
     is_known.then_some(()).ok_or_else(|| {
-        "the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
+        BackupError::Refused("the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
          directories first"
-            .to_owned()
+            .to_owned())
     })
 }

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::health::damage::DAMAGED;
-use alluvium_cluster::health::events::{self, Event};
+use alluvium_cluster::health::events::Event;
+use alluvium_cluster::health::{ProblemKind, events};
 use alluvium_logstore::archive::{
     ArchivedRange, Lineage, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece,
     piece_key, request_repair,
@@ -34,12 +34,12 @@ use crate::copy::Progress;
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
 use crate::image::{Image, KnownBranches, Reading};
-use crate::layers::{self, BackgroundCopy, Copied, can_stand_in};
+use crate::layers::{BackgroundCopy, Copied, can_stand_in};
 use crate::log_source::range_with;
 use crate::record::{BackupKind, BackupRecord, MAX_NAMED_BRANCHES};
 use crate::region::LagMeter;
 use crate::scrub::publish;
-use crate::{Stores, chunks};
+use crate::{Stores, chunks, layers};
 
 /// Images that one backup tries.
 const MAX_ROUNDS: usize = 64;
@@ -220,7 +220,12 @@ impl BackupWriter {
             && self.reported.replace(reason.to_owned()).is_none_or(|before| before != reason)
         {
             let message = format!("backups fail until `alluvium ctl repair --scrub` has repaired this: {reason}");
-            events::record(&**log, now.to_unix_us(), Event::error(DAMAGED, "backups", message)).await;
+            events::record(
+                &**log,
+                now.to_unix_us(),
+                Event::error(ProblemKind::StorageDamaged.name(), "backups", message),
+            )
+            .await;
         }
     }
 
@@ -598,7 +603,12 @@ impl Copier<'_> {
                     if let Some(log) = self.log.filter(|_| object.is_damaged) {
                         let key = &object.key;
                         let message = format!("a backup found object {key} damaged: run `alluvium ctl repair --scrub`");
-                        events::record(log, self.now.to_unix_us(), Event::error(DAMAGED, key, message)).await;
+                        events::record(
+                            log,
+                            self.now.to_unix_us(),
+                            Event::error(ProblemKind::StorageDamaged.name(), key, message),
+                        )
+                        .await;
                     }
                     self.count(if is_copied { object.size_bytes } else { 0 });
                     self.inventory.known.insert(object.key.clone(), object);

@@ -20,9 +20,9 @@ use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::health::Problem;
 use crate::health::events::Severity;
-use crate::health::processes::{self, Process};
+use crate::health::processes::Process;
+use crate::health::{Problem, ProblemKind, processes};
 use crate::metadata::{change, decode};
 use crate::{Refusal, Storage, log_keys};
 
@@ -68,10 +68,10 @@ pub trait KeyHost: Send + Sync {
     fn read_every(&self) -> Duration;
 
     /// Reads the key text, and returns the fingerprints of its keys.
-    async fn masters(&self) -> Result<Vec<String>, String>;
+    async fn masters(&self) -> Result<Vec<String>, Refusal>;
 
     /// The value of [`HostKeys::rings`]. The rings are read from their stores if `must_read`, and are otherwise as they were last seen.
-    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, String>;
+    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, Refusal>;
 }
 
 fn host_of(process: &Process) -> String {
@@ -111,7 +111,7 @@ pub(crate) async fn problems(metadata: &dyn MetadataClient, running: &[Process])
     let log_masters = log_masters(metadata).await?;
     let problem = |(host, keys): (&String, &HostKeys)| {
         let message = format!("{host} {}", keys.fault(&log_masters)?);
-        Some(Problem::new(Severity::Warning, "key.missing", host, message))
+        Some(Problem::new(Severity::Warning, ProblemKind::KeyMissing, host, message))
     };
     Ok(hosts.iter().filter_map(problem).collect())
 }
@@ -190,9 +190,9 @@ impl Publisher<'_> {
                 last.question == question && last.masters == keys.masters && last.fault(&BTreeSet::new()).is_none()
             };
             keys.rings = self.host.rings(!last.is_none_or(is_settled)).await?;
-            Ok::<_, String>(())
+            Ok::<_, Refusal>(())
         };
-        let failure = examined.await.err();
+        let failure = examined.await.err().map(|refusal| refusal.message);
         HostKeys { failure, ..keys }
     }
 

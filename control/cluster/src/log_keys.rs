@@ -18,6 +18,7 @@ use alluvium_storage::encryption::MasterKeys;
 use alluvium_storage::object::KeyRing;
 use serde::{Deserialize, Serialize};
 
+use crate::RefusalKind;
 use crate::instances::operation::Refusal;
 use crate::metadata::{change, decode};
 
@@ -113,7 +114,7 @@ impl Follower {
         if let Some(wanted) = wanted.filter(|wanted| Some(wanted.id) != rotation) {
             match self.rotate(&wanted.master).await {
                 Ok(()) => rotation = Some(wanted.id),
-                Err(reason) => problem = Some(reason),
+                Err(refusal) => problem = Some(refusal.message),
             }
         }
         let status = self.ring.status().expect("the ring was read before the log was opened");
@@ -127,12 +128,13 @@ impl Follower {
         Ok(())
     }
 
-    async fn rotate(&self, master: &str) -> Result<(), String> {
-        self.masters.reload().await?;
+    async fn rotate(&self, master: &str) -> Result<(), Refusal> {
+        let refuse = |reason: String| Refusal::new(RefusalKind::FailedPrecondition, reason);
+        self.masters.reload().await.map_err(refuse)?;
         let first = self.masters.first().0.to_string();
         if first != master {
-            return Err(format!("its first encryption key is {first}, not {master}"));
+            return Err(refuse(format!("its first encryption key is {first}, not {master}")));
         }
-        self.ring.rotate().await.map(drop).map_err(|error| error.to_string())
+        self.ring.rotate().await.map(drop).map_err(|error| refuse(error.to_string()))
     }
 }

@@ -12,9 +12,9 @@ use alluvium_storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
 use crate::health::events::{Event, Severity};
-use crate::health::{Health, MISSING, Problem, Process, Tier};
-use crate::log_zones::{self, LogZone};
-use crate::{Refusal, RefusalKind, Storage};
+use crate::health::{Health, MISSING, Problem, ProblemKind, Process, Tier};
+use crate::log_zones::LogZone;
+use crate::{Refusal, RefusalKind, Storage, log_zones};
 
 /// Longer than it takes the log's leader to hear from all nodes.
 const SILENT_FOR: Duration = Duration::from_millis(250);
@@ -111,7 +111,12 @@ impl Health {
             let id = node.node_id.to_string();
             if !is_silent && !matches!(node.role, "leader" | "voter") {
                 let message = format!("log node {id} has no vote yet: it is {} Raft entries behind", node.lag_entries);
-                self.problems.push(Problem::new(Severity::Warning, "log.no_vote", &format!("log/{id}"), message));
+                self.problems.push(Problem::new(
+                    Severity::Warning,
+                    ProblemKind::LogNoVote,
+                    &format!("log/{id}"),
+                    message,
+                ));
             }
             self.processes.push(Process {
                 tier: Tier::Log,
@@ -147,7 +152,7 @@ mod tests {
         let mut health = Health::default();
         health.add_log_nodes(ClusterStatus { term: 1, leader: 1, last_index: 9, committed_index: 9, nodes });
         let problems: Vec<_> =
-            health.problems.iter().map(|problem| (problem.subject.as_str(), problem.advice())).collect();
+            health.problems.iter().map(|problem| (problem.subject.as_str(), problem.kind.advice())).collect();
         assert!(matches!(problems[..], [("log/3", advice)] if advice.starts_with("Stop no other")), "{problems:?}");
     }
 }

@@ -19,8 +19,8 @@ use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::health::events::{self, Event, Severity};
-use crate::health::{PageServerStatus, Problem};
+use crate::health::events::{Event, Severity};
+use crate::health::{PageServerStatus, Problem, ProblemKind, events};
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::instances::record::Instance;
 use crate::metadata::{INSTANCES, decode};
@@ -234,7 +234,7 @@ impl Storage {
             "branch {name} has commits dated {minutes} min ahead of the clock: correct the clocks of the primary and of this \
              machine; until that time has passed, restore by LSN or restore point, since times after those commits are refused"
         );
-        (ahead_us > CLOCKS_DIFFER_US).then(|| Problem::new(Severity::Warning, "clock.ahead", name, message))
+        (ahead_us > CLOCKS_DIFFER_US).then(|| Problem::new(Severity::Warning, ProblemKind::ClockAhead, name, message))
     }
 
     /// The last commit of a branch at or before a time, in microseconds since 1970 UTC.

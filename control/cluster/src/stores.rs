@@ -37,16 +37,17 @@ fn is_valid_name(name: &str) -> bool {
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
 }
 
-fn check(name: &str, bucket: &Bucket) -> Result<(), String> {
+fn check(name: &str, bucket: &Bucket) -> Result<(), Refusal> {
+    let invalid = |reason: String| Refusal::new(RefusalKind::InvalidArgument, format!("invalid store: {reason}"));
     if !is_valid_name(name) {
-        return Err(format!(
+        return Err(invalid(format!(
             "a name has up to {MAX_NAME_BYTES} lowercase letters, digits, _ and -, and begins with a letter"
-        ));
+        )));
     }
     if encode(bucket).len() > MAX_BUCKET_BYTES {
-        return Err(format!("the address and the credentials exceed {MAX_BUCKET_BYTES} bytes"));
+        return Err(invalid(format!("the address and the credentials exceed {MAX_BUCKET_BYTES} bytes")));
     }
-    bucket.open_foreign(RetryPolicy::none()).map(drop)
+    bucket.open_foreign(RetryPolicy::none()).map(drop).map_err(invalid)
 }
 
 impl Storage {
@@ -66,8 +67,7 @@ impl Storage {
 
     /// Adds a store. If one has this name and address, it gets the new credentials and keeps its privileges.
     pub async fn put_store(&self, name: &str, bucket: Bucket) -> Result<NamedStore, Refusal> {
-        check(name, &bucket)
-            .map_err(|reason| Refusal::new(RefusalKind::InvalidArgument, format!("invalid store: {reason}")))?;
+        check(name, &bucket)?;
         let key = format!("{STORES}{name}");
         let found = self.metadata.get(&key).await?;
         let old = found.as_ref().map(|value| decode::<NamedStore>(&key, value)).transpose()?;

@@ -4,7 +4,7 @@ use alluvium_logstore::grpc::ClusterStatus;
 use alluvium_pageserver::compactors::{CompactorInfo, QueuedJobStatus};
 use async_trait::async_trait;
 
-use crate::Refusal;
+use crate::{Refusal, RefusalKind};
 
 /// The log nodes and page servers of a cluster, as the process that serves the admin API reaches them.
 #[async_trait]
@@ -16,13 +16,13 @@ pub trait TierClient: Send + Sync {
     async fn change_log_member(&self, node: u64, address: Option<&str>) -> Result<(), Refusal>;
 
     /// The compactors that have lately asked the page server at an address for work, and its jobs.
-    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), String>;
+    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), Refusal>;
 }
 
 /// Checks that a text has the form `host:port`.
-pub fn check_address(text: &str) -> Result<String, String> {
+pub fn check_address(text: &str) -> Result<String, Refusal> {
     match text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
-        _ => Err(format!("{text:?} is not of the form host:port")),
+        _ => Err(Refusal::new(RefusalKind::InvalidArgument, format!("{text:?} is not of the form host:port"))),
     }
 }

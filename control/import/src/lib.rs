@@ -49,7 +49,7 @@ use alluvium_base::interrupt::Interrupt;
 use crate::server::{Server, Side};
 
 pub use address::Address;
-pub use assessment::Sample;
+pub use assessment::{InvalidSample, Sample};
 pub use commands::check::{Finding, Level, check};
 pub use commands::copy::copy;
 pub use commands::remove::{abort, finish};

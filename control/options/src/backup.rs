@@ -189,15 +189,15 @@ impl Inspector for ChildInspector {
     }
 
     /// The metrics need no token, so none is sent to another region.
-    async fn fetch_metrics(&self, address: &str) -> Result<String, String> {
+    async fn fetch_metrics(&self, address: &str) -> Result<String, BackupError> {
+        let unavailable = |error: http::HttpError| BackupError::Unavailable(error.to_string());
         let secret = self.cluster.as_ref().map(|cluster| cluster.secret.clone()).unwrap_or_default();
-        let request =
-            http::to_tier(&secret, reqwest::Method::GET, address, "/metrics").map_err(|error| error.to_string())?;
-        let (status, body) = http::send(request, MAX_METRICS_BYTES).await.map_err(|error| error.to_string())?;
+        let request = http::to_tier(&secret, reqwest::Method::GET, address, "/metrics").map_err(unavailable)?;
+        let (status, body) = http::send(request, MAX_METRICS_BYTES).await.map_err(unavailable)?;
         if status.is_success() {
             Ok(String::from_utf8_lossy(&body).into_owned())
         } else {
-            Err(format!("HTTP {status}"))
+            Err(BackupError::Unavailable(format!("HTTP {status}")))
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use alluvium_cluster::health::processes::Process;
 use alluvium_cluster::key_hosts::{KeyHost, Publisher};
+use alluvium_cluster::{Refusal, RefusalKind};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_process::CommandError;
 use alluvium_storage::object::{KeyRing, ObjectError};
@@ -38,27 +39,31 @@ impl OpenRings {
     }
 }
 
+fn unusable(error: impl ToString) -> Refusal {
+    Refusal::new(RefusalKind::FailedPrecondition, error.to_string())
+}
+
 #[async_trait]
 impl KeyHost for EncryptionArguments {
     fn read_every(&self) -> Duration {
         if self.has_command() { RUN_COMMAND_EVERY } else { READ_FILE_EVERY }
     }
 
-    async fn masters(&self) -> Result<Vec<String>, String> {
+    async fn masters(&self) -> Result<Vec<String>, Refusal> {
         let arguments = self.clone();
         let read = tokio::task::spawn_blocking(move || arguments.read_masters()).await;
-        let masters = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let masters = read.map_err(unusable)?.map_err(unusable)?;
         Ok(masters.iter().flat_map(|masters| masters.fingerprints()).map(|name| name.to_string()).collect())
     }
 
-    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, String> {
+    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, Refusal> {
         let mut masters = BTreeMap::new();
         for (place, ring) in self.open_rings.in_use() {
             if must_read
                 && let Ok(Err(refusal @ ObjectError::Url { .. })) =
                     tokio::time::timeout(STORE_ANSWERS_WITHIN, ring.refresh()).await
             {
-                return Err(refusal.to_string());
+                return Err(unusable(refusal));
             }
             masters.extend(ring.status().map(|status| (place, status.master.to_string())));
         }

@@ -117,7 +117,7 @@ pub fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, CommandError> {
         let wrong = || command_error!("invalid log node list: {part:?} is not of the form 1=host:port");
         let (node, address) = part.trim().split_once('=').ok_or_else(wrong)?;
         let node: u64 = node.trim().parse().map_err(|_| wrong())?;
-        if peers.insert(node, check_address(address.trim()).map_err(CommandError::new)?).is_some() {
+        if peers.insert(node, check_address(address.trim())?).is_some() {
             return Err(command_error!("log node {node} is listed twice"));
         }
     }

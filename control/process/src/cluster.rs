@@ -61,7 +61,7 @@ impl Cluster {
             tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address.as_str())).await.ok()?.ok()?;
             Some(observer.knows_leader(&address).await)
         };
-        alluvium_backup::confirm_no_leader(&self.log, is_known, ask).await.map_err(CommandError::new)
+        alluvium_backup::confirm_no_leader(&self.log, is_known, ask).await.map_err(CommandError::from)
     }
 
     /// The same for a writer. It prefers the log node on its own machine as the leader, if there is one.

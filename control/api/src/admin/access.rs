@@ -71,10 +71,24 @@ impl PartialEq for CurrentAccess {
 
 impl Eq for CurrentAccess {}
 
+/// A mistake in a file of tokens, which the operator must correct.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidTokens {
+    /// The line with this number begins with no scope.
+    #[error("line {0}: the permission must be read or operate")]
+    Scope(usize),
+    /// The line with this number has no hash.
+    #[error("line {0}: the second word is not a SHA-256 in 64 digits")]
+    Hash(usize),
+    /// The file would lock every caller out.
+    #[error("the token file has no tokens")]
+    Empty,
+}
+
 impl Access {
     /// Reads lines of a scope (`read` or `operate`), the SHA-256 of a token in hexadecimal digits, and a name, which events
     /// show. Empty lines and those that begin with `#` do not count.
-    pub fn parse(text: &str) -> Result<Access, String> {
+    pub fn parse(text: &str) -> Result<Access, InvalidTokens> {
         let mut tokens = Vec::new();
         for (number, line) in text.lines().enumerate().map(|(at, line)| (at + 1, line.trim())) {
             if line.is_empty() || line.starts_with('#') {
@@ -84,13 +98,13 @@ impl Access {
             let scope = match words.next() {
                 Some("read") => Scope::Read,
                 Some("operate") => Scope::Operate,
-                _ => return Err(format!("line {number}: the permission must be read or operate")),
+                _ => return Err(InvalidTokens::Scope(number)),
             };
             let hash = words.next().and_then(hash_of_digits);
-            let hash = hash.ok_or_else(|| format!("line {number}: the second word is not a SHA-256 in 64 digits"))?;
+            let hash = hash.ok_or(InvalidTokens::Hash(number))?;
             tokens.push(Token { hash, scope, name: words.collect::<Vec<_>>().join(" ") });
         }
-        if tokens.is_empty() { Err("the token file has no tokens".to_owned()) } else { Ok(Access::Tokens(tokens)) }
+        if tokens.is_empty() { Err(InvalidTokens::Empty) } else { Ok(Access::Tokens(tokens)) }
     }
 
     /// The sender of a request, for events.

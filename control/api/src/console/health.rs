@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use alluvium_cluster::health;
 use alluvium_cluster::health::events::Severity;
-use alluvium_cluster::health::{self, MISSING, Tier};
+use alluvium_cluster::health::{MISSING, ProblemKind, Tier};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -67,7 +68,7 @@ impl Console {
             && let Some(reason) = archive.problem
         {
             let message = format!("the WAL archive is {} s behind: {reason}", archive.lag.as_secs());
-            known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
+            known.problems.push(health::Problem::new(Severity::Warning, ProblemKind::ArchiveLate, "archive", message));
         }
         known.problems.extend(self.backups.problems());
         let mut health = self.monitor.inspect(known).await;
@@ -81,15 +82,15 @@ impl Console {
         let failure = if main_is_running { self.backend.check_write_address().await.err() } else { None };
         let mut since = self.unreachable_since.lock();
         *since = failure.as_ref().map(|_| since.unwrap_or_else(Instant::now));
-        let message = failure.filter(|_| since.is_some_and(|since| since.elapsed() >= UNREACHABLE_AFTER))?;
-        Some(health::Problem::new(Severity::Error, "address.unreachable", "write", message))
+        let failure = failure.filter(|_| since.is_some_and(|since| since.elapsed() >= UNREACHABLE_AFTER))?;
+        Some(health::Problem::new(Severity::Error, ProblemKind::AddressUnreachable, "write", failure.message))
     }
 
     /// The problems of the last inspection that the status of a single process cannot show, as sentences.
     pub fn cluster_problems(&self) -> Vec<String> {
         let health = self.health.lock();
         let problems = health.iter().flat_map(|(_, health)| &health.problems);
-        problems.filter(|problem| problem.kind != "storage.problem").map(|problem| problem.message.clone()).collect()
+        problems.filter(|problem| !problem.kind.is_of_process()).map(|problem| problem.message.clone()).collect()
     }
 }
 
@@ -102,9 +103,9 @@ pub(super) fn publish_metrics(health: &health::Health) {
         let missing = health.processes.iter().filter(|process| process.tier == tier && process.state == MISSING);
         metrics::gauge!("alluvium_cluster_missing_processes", "tier" => tier.name()).set(missing.count() as f64);
     }
-    let without_primary = health.problems.iter().filter(|problem| problem.kind == "primary.missing");
+    let without_primary = health.problems.iter().filter(|problem| problem.kind == ProblemKind::PrimaryMissing);
     metrics::gauge!("alluvium_cluster_missing_primaries").set(without_primary.count() as f64);
-    let without_key = health.problems.iter().filter(|problem| problem.kind == "key.missing");
+    let without_key = health.problems.iter().filter(|problem| problem.kind == ProblemKind::KeyMissing);
     metrics::gauge!("alluvium_cluster_missing_keys").set(without_key.count() as f64);
 }
 
@@ -126,8 +127,8 @@ pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<Strin
     };
     let problems = health.problems.into_iter().map(|problem| Problem {
         severity: problem.severity,
-        advice: problem.advice().to_owned(),
-        kind: problem.kind,
+        advice: problem.kind.advice().to_owned(),
+        kind: problem.kind.name().to_owned(),
         message: problem.message,
     });
     let processes = health.processes.into_iter().map(|process| ProcessHealth {

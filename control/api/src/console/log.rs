@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::parameters::{Parameters, request};
-use super::{Answer, Shared, invalid};
+use super::{Answer, Shared};
 use crate::admin::{Failures, Scope, json};
 
 /// The log service.
@@ -107,7 +107,7 @@ pub(super) async fn add_log_node(
 ) -> Answer {
     console.check(&headers, Scope::Operate, &cluster)?;
     let NewLogNode { address } = request(query, &body)?;
-    alluvium_cluster::check_address(&address).map_err(invalid)?;
+    alluvium_cluster::check_address(&address)?;
     console.backend.change_log_member(node, Some(&address)).await?;
     Ok(json(&serde_json::Map::new()))
 }

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::monitor::Monitor;
-use alluvium_cluster::{Computes, Storage, TierClient};
+use alluvium_cluster::{Computes, Refusal, Storage, TierClient};
 pub(crate) use assets::router as assets;
 use async_trait::async_trait;
 use axum::Router;
@@ -85,7 +85,7 @@ pub trait Backend: TierClient {
     async fn inspect(&self) -> alluvium_cluster::health::Health;
 
     /// Connects to the address at which clients write, and waits for a compute's first answer. `Ok` if none is to be checked.
-    async fn check_write_address(&self) -> Result<(), String>;
+    async fn check_write_address(&self) -> Result<(), Refusal>;
 
     /// The answer of the compute process at an admin address, as [`Question`] describes it.
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody>;

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::health::Problem;
 use alluvium_cluster::health::events::Severity;
+use alluvium_cluster::health::{Problem, ProblemKind};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use futures::future::join_all;
@@ -107,17 +107,28 @@ impl Flow {
     }
 
     fn problem(&self) -> Option<Problem> {
+        let (failed, stopped) = match self.kind {
+            FlowKind::Subscription => (ProblemKind::SubscriptionFailed, ProblemKind::SubscriptionStopped),
+            FlowKind::Slot => (ProblemKind::SlotFailed, ProblemKind::SlotStopped),
+            FlowKind::Job => (ProblemKind::JobFailed, ProblemKind::JobStopped),
+            // An import stops only by failing.
+            FlowKind::Import => (ProblemKind::ImportFailed, ProblemKind::ImportFailed),
+        };
         let (class, what) = match (&self.error, self.lag_seconds) {
-            (Some(error), _) => ("failed", format!("has failed: {error}")),
-            _ if let Some(reason) = &self.stopped => ("stopped", format!("has stopped: {reason}")),
-            (_, Some(lag)) if lag > MAX_LAG_SECONDS => ("behind", format!("is {lag:.0} s behind")),
-            _ if self.retained_bytes > self.safe_bytes => ("behind", "retains more than half of its limit".to_owned()),
+            (Some(error), _) => (failed, format!("has failed: {error}")),
+            _ if let Some(reason) = &self.stopped => (stopped, format!("has stopped: {reason}")),
+            (_, Some(lag)) if lag > MAX_LAG_SECONDS => {
+                (ProblemKind::SubscriptionBehind, format!("is {lag:.0} s behind"))
+            }
+            _ if self.retained_bytes > self.safe_bytes => {
+                (ProblemKind::SlotBehind, "retains more than half of its limit".to_owned())
+            }
             _ => return None,
         };
         let Flow { kind, name, database, branch, .. } = self;
         let kind = kind.name();
         let message = format!("{kind} {name} of database {database} in branch {branch} {what}");
-        Some(Problem::new(Severity::Warning, &format!("{kind}.{class}"), &self.subject().join("/"), message))
+        Some(Problem::new(Severity::Warning, class, &self.subject().join("/"), message))
     }
 
     /// Notes how long a slot has been left unread. `earlier` is the same flow at the last look.

@@ -244,7 +244,7 @@ pub(super) async fn list_compactors(State(console): Shared, Path(cluster): Path<
     let (_, servers) = console.storage.load().await?;
     let answers = join_all(servers.iter().map(|server| console.backend.compaction(&server.address))).await;
     let page_servers = servers.into_iter().zip(answers).map(|(server, answer)| {
-        let error = answer.as_ref().err().cloned();
+        let error = answer.as_ref().err().map(ToString::to_string);
         let (workers, jobs) = answer.unwrap_or_default();
         let compactors = workers.into_iter().map(|seen| Compactor { name: seen.name, last_seen_ms: seen.silent_ms });
         let jobs = jobs.into_iter().map(|job| CompactionJob {

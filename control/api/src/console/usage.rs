@@ -61,7 +61,7 @@ pub struct ClusterStorage {
 
 fn of_shard(found: &ShardState) -> ShardStorage {
     let (state, detail) = match &found.usage {
-        Err(reason) => ("UNSERVED", reason.clone()),
+        Err(reason) => ("UNSERVED", reason.to_string()),
         Ok(_) if !found.moving_to.is_empty() => ("MOVING", format!("to {}", found.moving_to)),
         Ok(_) => ("SERVING", String::new()),
     };

@@ -73,11 +73,16 @@ const COUNTING: [&str; 2] = ["_group_entries", "_layers_per_read"];
 /// How often what histograms have gathered is folded into buckets, whether or not anyone asks.
 const UPKEEP: Duration = Duration::from_secs(5);
 
+/// The process has no recorder of metrics, and must not start.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot install the metrics recorder: {0}")]
+pub struct InstallError(#[source] Box<dyn std::error::Error + Send + Sync>);
+
 /// Installs the process's recorder. Call once, before any tier registers a metric. Every histogram has buckets, so that
 /// those of several processes can be added up.
-pub fn install() -> Result<Metrics, String> {
+pub fn install() -> Result<Metrics, InstallError> {
     let microseconds = LATENCY_SECONDS.map(|seconds| seconds * 1e6);
-    let failed = |error| format!("cannot install the metrics recorder: {error}");
+    let failed = |error| InstallError(Box::new(error));
     let mut builder = PrometheusBuilder::new();
     for (suffix, buckets) in [("_seconds", &LATENCY_SECONDS[..]), ("_us", &microseconds), ("_bytes", &SIZE_BYTES)] {
         builder = builder.set_buckets_for_metric(Matcher::Suffix(suffix.to_owned()), buckets).map_err(failed)?;
@@ -88,7 +93,7 @@ pub fn install() -> Result<Metrics, String> {
     let prometheus = builder.build_recorder();
     let metrics = Metrics::of(prometheus.handle());
     let recorder = ProcessRecorder(prometheus, metrics.of_branches.clone());
-    metrics::set_global_recorder(recorder).map_err(|error| format!("cannot install the metrics recorder: {error}"))?;
+    metrics::set_global_recorder(recorder).map_err(|error| InstallError(Box::new(error)))?;
     Ok(metrics)
 }
 

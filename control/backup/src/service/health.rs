@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::health::Problem;
 use alluvium_cluster::health::events::{Event, Severity};
+use alluvium_cluster::health::{Problem, ProblemKind};
 use alluvium_logstore::archive::Lineage;
 use metrics::gauge;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,14 +29,15 @@ const FIRST_VERIFICATION_AFTER: Duration = Duration::from_secs(600);
 /// The time that a continuous backup may take, beyond the lag that the archive is allowed.
 const BACKUP_TAKES_AT_MOST: Duration = Duration::from_secs(20);
 
-const LATE: &str = "backup.late";
-const OLD: &str = "backup.old";
-const UNVERIFIED: &str = "backup.unverified";
-const VERIFICATION_FAILED: &str = "backup.verification_failed";
-const KEY_MISSING: &str = "backup.key_missing";
-pub(super) const STANDBY_BEHIND: &str = "standby.behind";
 /// The values of the label `kind` of the metric of problems.
-const KINDS: [&str; 6] = [LATE, OLD, UNVERIFIED, VERIFICATION_FAILED, KEY_MISSING, STANDBY_BEHIND];
+const KINDS: [ProblemKind; 6] = [
+    ProblemKind::BackupLate,
+    ProblemKind::BackupOld,
+    ProblemKind::BackupUnverified,
+    ProblemKind::BackupVerificationFailed,
+    ProblemKind::BackupKeyMissing,
+    ProblemKind::StandbyBehind,
+];
 
 /// The findings of this process that the catalog does not have.
 #[derive(Default)]
@@ -93,32 +94,42 @@ impl Service {
         let mut add = |kind, message| problems.push(Problem::new(Severity::Warning, kind, "backups", message));
         let backups = self.jobs().into_iter().filter(|job| matches!(job.kind, JobKind::Backup(_)));
         if let Some(error) = backups.filter_map(|job| job.ended?.1.err()).next() {
-            add("backup.failing", format!("the last backup has failed: {error}"));
+            add(ProblemKind::BackupFailing, format!("the last backup has failed: {error}"));
         }
         let max_lag = self.findings.lock().archive_max_lag + BACKUP_TAKES_AT_MOST;
         if let Some(lag) = readiness.lag.filter(|lag| *lag > max_lag) {
-            add(LATE, format!("the continuous backup is {} s behind the log", lag.as_secs()));
+            add(ProblemKind::BackupLate, format!("the continuous backup is {} s behind the log", lag.as_secs()));
         }
         // An old continuous backup that is not late is that of an idle database, and lacks nothing.
         if let Some(max_age) = settings.max_age.filter(|_| !settings.is_continuous) {
             match readiness.newest_age {
-                Some(age) if age > max_age => add(OLD, format!("the newest backup is {} old", hours(age))),
-                None if self.started_at.elapsed() > max_age => add(OLD, "there is no backup".to_owned()),
+                Some(age) if age > max_age => {
+                    add(ProblemKind::BackupOld, format!("the newest backup is {} old", hours(age)))
+                }
+                None if self.started_at.elapsed() > max_age => {
+                    add(ProblemKind::BackupOld, "there is no backup".to_owned())
+                }
                 _ => {}
             }
         }
         if let Some(last) = settings.store.last_seen().verification
             && let Some(reason) = last.value.failure
         {
-            add(VERIFICATION_FAILED, format!("the verification of backup {} has failed: {reason}", last.value.backup));
+            add(
+                ProblemKind::BackupVerificationFailed,
+                format!("the verification of backup {} has failed: {reason}", last.value.backup),
+            );
         }
         if let Some((age, interval)) = readiness.unverified_for.zip(settings.verify_every)
             && age > interval.saturating_mul(2)
         {
-            add(UNVERIFIED, format!("no backup has been verified for {}", hours(age)));
+            add(ProblemKind::BackupUnverified, format!("no backup has been verified for {}", hours(age)));
         }
         if let Some(reason) = readiness.key_failure {
-            add(KEY_MISSING, format!("the present encryption key does not open the backup store: {reason}"));
+            add(
+                ProblemKind::BackupKeyMissing,
+                format!("the present encryption key does not open the backup store: {reason}"),
+            );
         }
         problems
     }
@@ -142,8 +153,10 @@ impl Service {
         let mut settled = None;
         let mut verified_at = None;
         loop {
-            let is_troubled =
-                self.problems().iter().any(|problem| [OLD, UNVERIFIED, VERIFICATION_FAILED].contains(&&*problem.kind));
+            let is_troubled = self.problems().iter().any(|problem| {
+                [ProblemKind::BackupOld, ProblemKind::BackupUnverified, ProblemKind::BackupVerificationFailed]
+                    .contains(&problem.kind)
+            });
             let is_stale = last_read.is_none_or(|(at, has_failed)| {
                 at.elapsed() >= if has_failed || is_troubled { READ_AGAIN_AFTER } else { READ_EVERY }
             });
@@ -241,7 +254,7 @@ impl Service {
             let problems = self.problems();
             for kind in KINDS {
                 let count = problems.iter().filter(|problem| problem.kind == kind).count();
-                gauge!("alluvium_backup_problems", "kind" => kind).set(count as f64);
+                gauge!("alluvium_backup_problems", "kind" => kind.name()).set(count as f64);
             }
             sleep(TICK).await;
         }

@@ -62,7 +62,7 @@ pub trait Inspector: Send + Sync {
     async fn check_key(&self, is_forced: bool) -> Result<(), BackupError>;
 
     /// The metrics of the process at an admin address, in Prometheus's text format. The caller limits the time.
-    async fn fetch_metrics(&self, address: &str) -> Result<String, String>;
+    async fn fetch_metrics(&self, address: &str) -> Result<String, BackupError>;
 
     /// Fails unless the log's nodes confirm that they have no leader.
     async fn confirm_no_leader(&self) -> Result<(), BackupError>;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::health::Problem;
 use alluvium_cluster::health::events::Severity;
+use alluvium_cluster::health::{Problem, ProblemKind};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::health::STANDBY_BEHIND;
 use super::{Backups, Service};
+use crate::error::BackupError;
 use crate::region::FollowerState;
 
 /// Between two requests to a standby, and the longest wait for its answer.
@@ -24,7 +24,7 @@ pub struct StandbyReport {
     /// Its admin address.
     pub address: String,
     /// Its state, or the reason why it has not answered.
-    pub state: Result<FollowerState, String>,
+    pub state: Result<FollowerState, BackupError>,
     /// The newest backup that it has read.
     pub backup: Option<u64>,
     /// Its lag, if it knows it.
@@ -37,7 +37,7 @@ pub struct StandbyReport {
 
 impl StandbyReport {
     /// Reads a standby's metrics, which are in Prometheus's text format.
-    fn of(address: &str, metrics: Result<String, String>) -> StandbyReport {
+    fn of(address: &str, metrics: Result<String, BackupError>) -> StandbyReport {
         let value = |series: &str| {
             let mut lines = metrics.as_deref().ok()?.lines();
             lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse::<f64>().ok())
@@ -48,7 +48,9 @@ impl StandbyReport {
         let state = FollowerState::ALL.into_iter().find(is_in);
         StandbyReport {
             address: address.to_owned(),
-            state: state.ok_or_else(|| metrics.clone().err().unwrap_or("it is not a regional standby".to_owned())),
+            state: state.ok_or_else(|| {
+                metrics.clone().err().unwrap_or(BackupError::Refused("it is not a regional standby".to_owned()))
+            }),
             backup: value("alluvium_standby_backup_id").map(|id| id as u64),
             lag: value("alluvium_standby_lag_seconds").and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
             replay_bytes: value("alluvium_standby_replay_bytes").unwrap_or(0.0) as u64,
@@ -82,7 +84,7 @@ impl Service {
 
     pub(super) fn standby_problems(&self) -> Vec<Problem> {
         let problem = |report: &StandbyReport| {
-            Some(Problem::new(Severity::Warning, STANDBY_BEHIND, &report.address, report.problem()?))
+            Some(Problem::new(Severity::Warning, ProblemKind::StandbyBehind, &report.address, report.problem()?))
         };
         self.standbys.lock().iter().filter_map(problem).collect()
     }
@@ -104,6 +106,9 @@ impl Service {
 
     async fn ask_standby(&self, address: &str) -> StandbyReport {
         let answer = timeout(ASK_EVERY, self.inspector.fetch_metrics(address)).await;
-        StandbyReport::of(address, answer.unwrap_or_else(|_| Err("the request has timed out".to_owned())))
+        StandbyReport::of(
+            address,
+            answer.unwrap_or_else(|_| Err(BackupError::Unavailable("the request has timed out".to_owned()))),
+        )
     }
 }

@@ -52,7 +52,7 @@ impl Inspector for World {
         self.answers.lock().key_failure.clone().map_or(Ok(()), Err)
     }
 
-    async fn fetch_metrics(&self, _: &str) -> Result<String, String> {
+    async fn fetch_metrics(&self, _: &str) -> Result<String, BackupError> {
         Ok(self.answers.lock().metrics.clone())
     }
 
@@ -130,9 +130,9 @@ impl Bed {
     }
 
     /// The kinds of the problems after some time.
-    async fn problems_after(&self, time: Duration) -> Vec<String> {
+    async fn problems_after(&self, time: Duration) -> Vec<&'static str> {
         sleep(time).await;
-        self.service.problems().into_iter().map(|problem| problem.kind).collect()
+        self.service.problems().into_iter().map(|problem| problem.kind.name()).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use futures::future::join_all;
 
 use crate::branches::deleted::Deleted;
 use crate::health::events::{Event, Severity};
-use crate::health::{PageServerStatus, Problem};
+use crate::health::{PageServerStatus, Problem, ProblemKind};
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::storage::{Storage, live};
 
@@ -169,7 +169,7 @@ impl Storage {
                 describe(options.applied_to(stored)),
                 describe(stored)
             );
-            Problem::new(Severity::Warning, "retention.ignored", &id, message)
+            Problem::new(Severity::Warning, ProblemKind::RetentionIgnored, &id, message)
         };
         Ok(published.into_iter().map(problem).collect())
     }

@@ -9,7 +9,7 @@ use alluvium_storage::ShardId;
 use futures::{StreamExt, stream};
 use tokio::time::timeout;
 
-use crate::instances::operation::Refusal;
+use crate::instances::operation::{Refusal, RefusalKind};
 use crate::storage::Storage;
 
 /// The longest wait for one shard.
@@ -29,7 +29,7 @@ pub struct ShardState {
     /// The page server that it moves to; empty: none.
     pub moving_to: String,
     /// Its owner's answer, or the reason why there is none.
-    pub usage: Result<ShardUsage, String>,
+    pub usage: Result<ShardUsage, Refusal>,
 }
 
 impl Storage {
@@ -55,9 +55,10 @@ impl Storage {
                 None => self.pages.usage(record.branch, shard).await,
             }
         };
+        let unavailable = |reason| Refusal::new(RefusalKind::Unavailable, reason);
         let usage = match timeout(ANSWER_WITHIN, usage).await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("the page server did not respond within {} s", ANSWER_WITHIN.as_secs())),
+            Ok(answer) => answer.map_err(|error| unavailable(error.to_string())),
+            Err(_) => Err(unavailable(format!("the page server did not respond within {} s", ANSWER_WITHIN.as_secs()))),
         };
         let Placement { owner, moving_to } = placement.clone();
         ShardState { branch: record.name.clone(), shard: shard.0, owner, moving_to, usage }

@@ -11,9 +11,9 @@ use alluvium_pageserver::config::WallClock;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::health::Problem;
 use crate::health::events::Severity;
 use crate::health::processes::Process;
+use crate::health::{Problem, ProblemKind};
 
 /// Clocks that differ by more seconds are a problem.
 pub const MAX_OFFSET_SECONDS: i64 = 5;
@@ -80,5 +80,5 @@ pub(crate) fn problem(reports: &[Process]) -> Option<Problem> {
         named.push(format!("and {} more", differing.len() - MAX_NAMED));
     }
     let message = format!("clocks differ from the log's: {}", named.join(", "));
-    (!differing.is_empty()).then(|| Problem::new(Severity::Warning, "clock.differs", "clocks", message))
+    (!differing.is_empty()).then(|| Problem::new(Severity::Warning, ProblemKind::ClockDiffers, "clocks", message))
 }

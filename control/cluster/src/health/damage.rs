@@ -12,13 +12,11 @@ use alluvium_storage::{BranchId, PageNo, ShardId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::health::Problem;
-use crate::health::events::{self, Event, Severity};
+use crate::health::events::{Event, Severity};
+use crate::health::{Problem, ProblemKind, events};
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::storage::{FOLLOWED_WITHIN, Storage, live};
 
-/// The kind of the problem, and of the event of its beginning.
-pub const DAMAGED: &str = "storage.damaged";
 /// The kind of the event of a repair.
 const REPAIRED: &str = "storage.repaired";
 /// Between two requests to a shard that is being attached again.
@@ -72,7 +70,7 @@ impl DamagedObject {
         let (severity, effect) = match affected {
             _ if object.is_empty() => {
                 let message = format!("a page of branch {branch} is damaged: {fault}");
-                return Problem::new(Severity::Error, DAMAGED, &self.subject(), message);
+                return Problem::new(Severity::Error, ProblemKind::StorageDamaged, &self.subject(), message);
             }
             _ if pages.is_empty() => (Severity::Warning, "no page is affected".to_owned()),
             Affected { unreadable, .. } if !unreadable.is_empty() => {
@@ -94,7 +92,7 @@ impl DamagedObject {
             _ => (Severity::Warning, "no table uses its pages now, so only history is affected".to_owned()),
         };
         let message = format!("object {object} of branch {branch} is damaged ({fault}): {effect}");
-        Problem::new(severity, DAMAGED, &self.subject(), message)
+        Problem::new(severity, ProblemKind::StorageDamaged, &self.subject(), message)
     }
 
     /// The event of its repair; none while the damage lasts.
@@ -112,7 +110,11 @@ impl DamagedObject {
 /// One problem for each report of lasting damage.
 pub(crate) async fn reported_problems(metadata: &dyn MetadataClient) -> Result<Vec<Problem>, Refusal> {
     let findings = findings::lasting(metadata).await?.into_iter().map(|report| report.finding);
-    Ok(findings.map(|finding| Problem::new(Severity::Warning, DAMAGED, &finding.object, finding.to_string())).collect())
+    Ok(findings
+        .map(|finding| {
+            Problem::new(Severity::Warning, ProblemKind::StorageDamaged, &finding.object, finding.to_string())
+        })
+        .collect())
 }
 
 /// Replaces the other reports by events. Of concurrent callers, the one that removes a report records its event.
@@ -121,7 +123,7 @@ pub async fn record_reports(metadata: &dyn MetadataClient, now_us: u64) -> Resul
         let kind = match report.finding.outcome {
             Outcome::Lasting => continue,
             Outcome::Repaired => REPAIRED,
-            Outcome::Unneeded => DAMAGED,
+            Outcome::Unneeded => ProblemKind::StorageDamaged.name(),
         };
         if report.remove(metadata).await? {
             let event = Event::warning(kind, &report.finding.object, report.finding.to_string());

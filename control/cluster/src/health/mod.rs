@@ -7,6 +7,7 @@ pub mod damage;
 pub mod events;
 pub mod monitor;
 pub(crate) mod probes;
+mod problem;
 pub mod processes;
 
 use std::collections::BTreeSet;
@@ -14,6 +15,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use self::events::Severity;
+pub use self::problem::{Problem, ProblemKind};
 use crate::instances::record::{InstanceType, NodeState};
 use crate::instances::view::{InstanceStatus, NodeStatus};
 
@@ -80,42 +82,6 @@ pub struct PageServerStatus {
     pub is_present: bool,
 }
 
-/// Something that an operator should look at.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    /// `Error` if clients are not served, otherwise `Warning`.
-    pub severity: Severity,
-    /// Its class, such as `primary.missing`, `node.missing` or `archive.late`.
-    pub kind: String,
-    /// The thing that has it. A problem is identified by kind and subject, since its message may hold numbers that change.
-    pub subject: String,
-    /// One sentence.
-    pub message: String,
-}
-
-impl Problem {
-    /// A problem of this severity.
-    pub fn new(severity: Severity, kind: &str, subject: &str, message: String) -> Problem {
-        Problem { severity, kind: kind.to_owned(), subject: subject.to_owned(), message }
-    }
-
-    /// A reason of a process's status.
-    pub fn of_reason(severity: Severity, reason: String) -> Problem {
-        Problem::new(severity, "storage.problem", &subject_of(&reason), reason)
-    }
-
-    pub(crate) fn is_same(&self, other: &Problem) -> bool {
-        (&self.kind, &self.subject) == (&other.kind, &other.subject)
-    }
-}
-
-/// The identity of a reason in a process's status: its first clause, without the numbers.
-pub fn subject_of(reason: &str) -> String {
-    let is_number = |word: &&str| word.starts_with(|first: char| first.is_ascii_digit()) && !word.contains(':');
-    let clause = reason.split(": ").next().unwrap_or_default();
-    clause.split(' ').filter(|word| !is_number(word)).collect::<Vec<_>>().join(" ")
-}
-
 /// The result of one inspection. The cluster is healthy if there is no problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
@@ -162,14 +128,14 @@ impl Health {
                 no_primary.push(found.branch_name.as_str());
             } else if ready < wanted && !is_resuming {
                 let message = format!("instance {id} has {ready} of {wanted} nodes ready");
-                self.problems.push(Problem::new(Severity::Warning, "instance.degraded", id, message));
+                self.problems.push(Problem::new(Severity::Warning, ProblemKind::InstanceDegraded, id, message));
             }
             found.nodes.iter().for_each(|node| self.add_compute(node, format!("instance {id}")));
         }
         unassigned.iter().for_each(|node| self.add_compute(node, String::new()));
         for branch in no_primary {
             let message = format!("branch {branch} has no primary");
-            self.problems.push(Problem::new(Severity::Error, "primary.missing", branch, message));
+            self.problems.push(Problem::new(Severity::Error, ProblemKind::PrimaryMissing, branch, message));
         }
     }
 
@@ -177,7 +143,7 @@ impl Health {
         let follows = node.is_present && matches!(node.node.state, NodeState::Standby | NodeState::Replica);
         if let Some(lag) = node.lag_seconds.filter(|lag| follows && *lag > MAX_LAG_SECONDS) {
             let message = format!("compute {} is {lag:.0} s behind the log", node.name);
-            self.problems.push(Problem::new(Severity::Warning, "replica.behind", &node.name, message));
+            self.problems.push(Problem::new(Severity::Warning, ProblemKind::ReplicaBehind, &node.name, message));
         }
         let state = if node.is_present { format!("{:?}", node.node.state).to_uppercase() } else { MISSING.to_owned() };
         let (id, address) = (node.name.clone(), node.node.address.clone());
@@ -246,7 +212,7 @@ impl Health {
             };
             self.problems.push(Problem::new(
                 Severity::Warning,
-                "node.missing",
+                ProblemKind::NodeMissing,
                 &format!("{}/{id}", tier.name()),
                 message,
             ));
@@ -304,14 +270,5 @@ mod tests {
         health.add_missing(&inspect(true).permanent());
         let messages: Vec<&str> = health.problems.iter().map(|problem| problem.message.as_str()).collect();
         assert_eq!((messages, health.processes.len()), (vec!["compute fixed is missing"], 1));
-    }
-
-    #[test]
-    fn a_reason_keeps_its_identity_when_its_numbers_change() {
-        let of = |reason: &str| Problem::of_reason(Severity::Warning, reason.to_owned());
-        assert!(of("the page server is 300 bytes behind").is_same(&of("the page server is 4000 bytes behind")));
-        assert!(
-            !of("log node 10.0.0.1:6300 is not responding").is_same(&of("log node 10.0.0.2:6300 is not responding"))
-        );
     }
 }

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use crate::health::damage::{DAMAGED, record_reports, reported_problems};
-use crate::health::events::{self, Event, Severity};
+use crate::health::damage::{record_reports, reported_problems};
+use crate::health::events::{Event, Severity};
 use crate::health::probes::ShardProbes;
-use crate::health::{Health, Problem, Roster, Tier, clocks};
+use crate::health::{Health, Problem, ProblemKind, Roster, Tier, clocks, events};
 use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
 use crate::metadata::{change, decode, encode};
 use crate::{Computes, NodeState, Storage, key_hosts};
@@ -154,7 +154,11 @@ impl Monitor {
                 }
             }
             Err(refusal) => {
-                let problem = Problem::of_reason(Severity::Error, refusal.message);
+                let problem = match refusal.kind {
+                    RefusalKind::Unavailable => Problem::log_unreachable(refusal.message),
+                    // The log answers, but a record of its metadata map cannot be used.
+                    _ => Problem::new(Severity::Error, ProblemKind::Other, "metadata", refusal.message),
+                };
                 if !health.problems.iter().any(|known| known.is_same(&problem)) {
                     health.problems.push(problem);
                 }
@@ -195,6 +199,7 @@ impl Monitor {
         }
         for problem in self.settled(&before.open, &health.problems) {
             let Problem { severity, kind, subject, message } = &problem;
+            let kind = kind.name();
             if let Some(at) = state.open.iter().position(|open| open.is_same(&problem)) {
                 state.open.remove(at);
                 changes
@@ -231,7 +236,7 @@ impl Monitor {
             let known = observations.changing.iter().find(|(known, _)| known.is_same(problem));
             let since = known.map_or(now, |(_, since)| *since);
             // Damage is confirmed before it is reported.
-            let is_certain = problem.kind == DAMAGED && lacks(open, problem);
+            let is_certain = problem.kind == ProblemKind::StorageDamaged && lacks(open, problem);
             if now.duration_since(since) < SETTLES_AFTER && !is_certain {
                 changing.push((problem.clone(), since));
             } else if lacks(&settled, problem) {

@@ -14,8 +14,8 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::health::Problem;
 use crate::health::events::Severity;
+use crate::health::{Problem, ProblemKind};
 use crate::instances::operation::Refusal;
 use crate::storage::Storage;
 
@@ -80,9 +80,11 @@ impl State {
 
 fn problem(name: &str, shard: ShardId, doubt: &Doubt, lasted: Duration) -> Option<Problem> {
     let (kind, message) = match doubt {
-        Doubt::Fails(reason) if lasted >= FAILS_AFTER => ("shard.unserved", format!("is not serving reads: {reason}")),
+        Doubt::Fails(reason) if lasted >= FAILS_AFTER => {
+            (ProblemKind::ShardUnserved, format!("is not serving reads: {reason}"))
+        }
         Doubt::Behind(lsn) if lasted >= STALLS_AFTER => {
-            ("shard.stalled", format!("has not replayed the WAL past {lsn} for {} s", lasted.as_secs()))
+            (ProblemKind::ShardStalled, format!("has not replayed the WAL past {lsn} for {} s", lasted.as_secs()))
         }
         _ => return None,
     };
@@ -144,9 +146,9 @@ mod tests {
         };
         assert_eq!(kind_after(0, Some(Doubt::Behind(Lsn(1)))), None);
         assert_eq!(kind_after(20, Some(Doubt::Behind(Lsn(2)))), None);
-        assert_eq!(kind_after(30, Some(Doubt::Behind(Lsn(2)))).as_deref(), Some("shard.stalled"));
+        assert_eq!(kind_after(30, Some(Doubt::Behind(Lsn(2)))), Some(ProblemKind::ShardStalled));
         assert_eq!(kind_after(31, Some(Doubt::Fails("one".into()))), None);
-        assert_eq!(kind_after(33, Some(Doubt::Fails("another".into()))).as_deref(), Some("shard.unserved"));
+        assert_eq!(kind_after(33, Some(Doubt::Fails("another".into()))), Some(ProblemKind::ShardUnserved));
         assert_eq!(kind_after(34, None), None);
     }
 

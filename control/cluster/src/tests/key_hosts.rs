@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::Refusal;
 use crate::health::processes::Process;
 use crate::key_hosts::{self, HostKeys, KeyHost, Publisher};
 
@@ -23,11 +24,11 @@ impl KeyHost for Host {
         Duration::from_millis(5)
     }
 
-    async fn masters(&self) -> Result<Vec<String>, String> {
+    async fn masters(&self) -> Result<Vec<String>, Refusal> {
         Ok(self.text.lock().clone())
     }
 
-    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, String> {
+    async fn rings(&self, must_read: bool) -> Result<BTreeMap<String, String>, Refusal> {
         self.ring_reads.fetch_add(must_read.into(), Ordering::Relaxed);
         Ok(BTreeMap::from([("s3://backups".to_owned(), "old".to_owned())]))
     }

@@ -95,7 +95,7 @@ async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
     loop {
         sleep(Duration::from_secs(1)).await;
         if let Some(problem) = pages.problems().into_iter().next() {
-            return problem;
+            return problem.to_string();
         }
     }
 }

@@ -25,13 +25,18 @@ pub enum Sample {
     All,
 }
 
-impl std::str::FromStr for Sample {
-    type Err = String;
+/// A text that names no [`Sample`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a number or `all`")]
+pub struct InvalidSample;
 
-    fn from_str(text: &str) -> std::result::Result<Self, String> {
+impl std::str::FromStr for Sample {
+    type Err = InvalidSample;
+
+    fn from_str(text: &str) -> std::result::Result<Self, InvalidSample> {
         match text {
             "all" => Ok(Self::All),
-            _ => text.parse().map(Self::Rows).map_err(|_| "expected a number or `all`".to_owned()),
+            _ => text.parse().map(Self::Rows).map_err(|_| InvalidSample),
         }
     }
 }

@@ -37,7 +37,7 @@ impl Console {
             let now = self.now_seconds();
             self.stored.follow(&self.history.lock(), now);
             self.copy_plans(std::mem::replace(&mut plans_until, now)).await;
-            let outcome = loaded.and(self.stored.save().await.map_err(|error| error.to_string()));
+            let outcome = loaded.map_err(Into::into).and(self.stored.save().await);
             if let (Err(error), false) = (&outcome, was_failing) {
                 tracing::warn!(%error, "cannot keep the history of the console's charts in the object store; retrying");
             }
@@ -78,8 +78,9 @@ impl Console {
     ) -> Result<T, ErrorBody> {
         self.copy_history().await;
         if seconds > HISTORY_SECONDS {
-            let loaded = timeout(LOAD_WITHIN, self.stored.load()).await.unwrap_or_else(|_| Err("timed out".to_owned()));
-            loaded.map_err(|error| unavailable(format!("cannot read the stored history: {error}")))?;
+            let failed = |reason: &str| unavailable(format!("cannot read the stored history: {reason}"));
+            let loaded = timeout(LOAD_WITHIN, self.stored.load()).await.map_err(|_| failed("timed out"))?;
+            loaded.map_err(|error| failed(&error.to_string()))?;
         }
         let now = self.now_seconds();
         let since = now.saturating_sub(seconds);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_backup::HistoryStore;
-use alluvium_storage::object::SwapError;
+use alluvium_storage::object::{ObjectError, SwapError};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -105,7 +105,7 @@ impl StoredHistory {
     }
 
     /// Reads the stored hours, unless that has been done.
-    pub async fn load(&self) -> Result<(), String> {
+    pub async fn load(&self) -> Result<(), ObjectError> {
         let Some(store) = &self.store else { return Ok(()) };
         let load = async || {
             let hours = store.hours().await?;
@@ -118,9 +118,9 @@ impl StoredHistory {
                 state.summaries.extend(hour.summaries);
                 merge_plans(&mut state.plans, hour.plans, MAX_PLANS);
             }
-            Ok::<_, alluvium_storage::object::ObjectError>(())
+            Ok::<_, ObjectError>(())
         };
-        self.loaded.get_or_try_init(load).await.copied().map_err(|error| error.to_string())
+        self.loaded.get_or_try_init(load).await.copied()
     }
 
     /// Brings the summaries up to date with the `recent` intervals. `now` is in seconds since 1970 UTC.
