@@ -17,6 +17,7 @@ use futures::future::join_all;
 use parking_lot::RwLock;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::cluster::directory::DirectoryError;
 use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects};
@@ -263,10 +264,14 @@ impl PageHost {
     }
 
     /// Deletes what a branch has of its own in the object store, and its stream in the log.
-    pub(crate) async fn sweep(&self, branch_history: &BranchHistory, layout: ShardLayout) -> Result<(), String> {
+    pub(crate) async fn sweep(
+        &self,
+        branch_history: &BranchHistory,
+        layout: ShardLayout,
+    ) -> Result<(), DirectoryError> {
         self.remove_objects(branch_history.branch()).await?;
-        self.release_ancestors(branch_history, layout).await.map_err(|error| error.to_string())?;
-        self.log.drop_branch(branch_history.branch()).await.map_err(|error| error.to_string())
+        self.release_ancestors(branch_history, layout).await?;
+        self.log.drop_branch(branch_history.branch()).await.map_err(DirectoryError::Log)
     }
 
     /// Lets the logs be trimmed that a branch's shards hold. Its own must have been fenced.
@@ -294,15 +299,15 @@ impl PageHost {
     }
 
     /// Whether a branch has objects of its own.
-    pub(crate) async fn has_objects(&self, branch: BranchId) -> Result<bool, String> {
+    pub(crate) async fn has_objects(&self, branch: BranchId) -> Result<bool, DirectoryError> {
         let found = branch_objects(&self.store, branch).await;
-        found.map(|keys| !keys.is_empty()).map_err(|error| error.to_string())
+        found.map(|keys| !keys.is_empty()).map_err(DirectoryError::Store)
     }
 
     /// Deletes what a branch has of its own in the object store.
-    pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), String> {
-        for key in branch_objects(&self.store, branch).await.map_err(|error| error.to_string())? {
-            self.store.delete(&key).await.map_err(|error| error.to_string())?;
+    pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), DirectoryError> {
+        for key in branch_objects(&self.store, branch).await? {
+            self.store.delete(&key).await?;
         }
         Ok(())
     }

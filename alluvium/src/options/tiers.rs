@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
+use alluvium_cluster::{Refusal, RefusalKind};
 use alluvium_compute::{MemoryScale, TierConfig};
 use alluvium_frontend::disk_cache::LocalDisk;
 use alluvium_pagecache::client::CacheClient;
@@ -86,8 +87,9 @@ impl TierArguments {
             || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
         let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
         let (secret, key) = (cluster.secret.clone(), masters.map(|masters| masters.first()));
-        let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
-            let endpoint = shell::endpoint(address, "a cache node").map_err(|error| error.to_string())?;
+        let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, Refusal> {
+            let endpoint = shell::endpoint(address, "a cache node")
+                .map_err(|error| Refusal::new(RefusalKind::InvalidArgument, error.to_string()))?;
             let node = Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret));
             Ok(match key.clone() {
                 Some(key) => Arc::new(EncryptedClient::new(node, key)),

@@ -10,7 +10,7 @@ use alluvium_options::remote::ClusterArguments;
 use alluvium_options::store::StoreArguments;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
-use alluvium_pageserver::compactors::{Discovery, Worker};
+use alluvium_pageserver::compactors::{Discovery, SourceError, Worker};
 use alluvium_process::{CommandError, command_error, say, shell, tokens};
 use alluvium_storage::object::ObjectStore;
 use tokio::sync::watch;
@@ -49,7 +49,8 @@ pub async fn serve(
     encryption.publish(log.clone(), log.clone(), "compactor", &name)?;
     let directory = Directory::new(log.clone());
     wait_for_servers(&directory, &store).await?;
-    let servers = Discovery::new(directory, move |address| cluster.jobs(address).map_err(|error| error.to_string()));
+    let servers =
+        Discovery::new(directory, move |address| cluster.jobs(address).map_err(|error| SourceError(error.to_string())));
     let looking = tokio::spawn(servers.clone().keep_looking());
     let (worker, (stop, stopped)) = (Arc::new(Worker::new(name.clone(), store)), watch::channel(false));
     let mut running = JoinSet::new();

@@ -160,7 +160,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     }
     let log =
         tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new)).context("cannot open the WAL")?;
-    begin_alone(&log, archive.as_ref().map(Archive::store)).await.map_err(CommandError::new)?;
+    begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
     let timeline = JoinedTimeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();

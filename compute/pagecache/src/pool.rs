@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::Refusal;
 use alluvium_cluster::memory::{CacheNodeStatus, MemoryDirectory};
 use alluvium_pageserver::client::breaker::CircuitBreaker;
 use alluvium_storage::PageNo;
@@ -23,7 +24,7 @@ const REFRESH_EVERY: Duration = Duration::from_millis(500);
 const ABSENCE_GRACE: Duration = Duration::from_secs(1);
 
 /// Makes a client of the cache node at an address, which connects when it is first used.
-pub type Connect = dyn Fn(&str) -> Result<Arc<dyn CacheClient>, String> + Send + Sync;
+pub type Connect = dyn Fn(&str) -> Result<Arc<dyn CacheClient>, Refusal> + Send + Sync;
 
 /// The connection to a node, with its circuit breaker.
 pub(crate) struct Link {
@@ -99,7 +100,7 @@ impl CachePool {
     pub fn new(
         zone: &str,
         latency_target: Duration,
-        connect: impl Fn(&str) -> Result<Arc<dyn CacheClient>, String> + Send + Sync + 'static,
+        connect: impl Fn(&str) -> Result<Arc<dyn CacheClient>, Refusal> + Send + Sync + 'static,
     ) -> CachePool {
         CachePool { connect: Box::new(connect), zone: zone.to_owned(), latency_target, members: RwLock::default() }
     }
@@ -128,9 +129,9 @@ impl CachePool {
                 None => {
                     let client = (self.connect)(&record.address);
                     let client = client
-                        .inspect_err(|reason| {
-                            tracing::warn!(name, reason, "cannot use a node of the shared page cache")
-                        })
+                        .inspect_err(
+                            |reason| tracing::warn!(name, %reason, "cannot use a node of the shared page cache"),
+                        )
                         .ok()?;
                     Arc::new(Link { client, address: record.address.clone(), breaker: CircuitBreaker::default() })
                 }

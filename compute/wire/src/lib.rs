@@ -70,13 +70,13 @@ use rand::Rng;
 use socket::ClientStream;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
-pub use tls::{ClientAuthority, Tls, pinned_connector};
+pub use tls::{ClientAuthority, Tls, UnusableCertificate, pinned_connector};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use trusted_proxies::TrustedProxies;
-pub use trusted_proxies::TrustedProxy;
+pub use trusted_proxies::{InvalidProxy, TrustedProxy};
 
 /// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

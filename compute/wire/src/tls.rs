@@ -42,7 +42,7 @@ pub struct ClientAuthority<'a> {
 
 impl ClientAuthority<'_> {
     /// A client may show no certificate, but one that it shows must be valid.
-    fn verifier(self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error>> {
+    fn verifier(self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error + Send + Sync>> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(self.certificates) {
             roots.add(certificate?)?;
@@ -61,23 +61,24 @@ impl ClientAuthority<'_> {
 impl Tls {
     /// Of a chain of certificates, the server's first, and its private key, both as PEM. Says what is wrong with them. Clients are
     /// asked for a certificate only if there is an authority for them.
-    pub fn new(certificates: &[u8], key: &[u8], clients: Option<ClientAuthority<'_>>) -> Result<Tls, String> {
+    pub fn new(
+        certificates: &[u8],
+        key: &[u8],
+        clients: Option<ClientAuthority<'_>>,
+    ) -> Result<Tls, UnusableCertificate> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
-        let chain = chain.map_err(|_| "the certificate is damaged or not in PEM format")?;
-        let first = chain.first().ok_or("there is no certificate in the TLS certificate file")?;
+        let chain = chain.map_err(|_| UnusableCertificate::NotPem)?;
+        let first = chain.first().ok_or(UnusableCertificate::Empty)?;
         let binding = alluvium_base::scram::end_point(first);
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
-            format!("the private key cannot be read (keys with a passphrase are not supported): {error}")
-        })?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(UnusableCertificate::Key)?;
         let verifier = clients.map_or_else(|| Ok(WebPkiClientVerifier::no_client_auth()), ClientAuthority::verifier);
-        let verifier = verifier.map_err(|error| format!("the CA of client certificates cannot be used: {error}"))?;
+        let verifier = verifier.map_err(UnusableCertificate::ClientAuthority)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let fingerprint = fingerprint(first);
-        let cannot = |error| format!("the certificate and the key cannot be used: {error}");
+
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))
-            .map_err(cannot)?;
+            .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))?;
         Ok(Tls { acceptor: Arc::new(config).into(), fingerprint, binding, verifies_clients: clients.is_some() })
     }
 
@@ -245,4 +246,24 @@ impl AsyncWrite for Stream {
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }
+}
+
+/// A fault in the files of a [`Tls`]. The operator must replace them.
+#[derive(Debug, thiserror::Error)]
+pub enum UnusableCertificate {
+    /// The certificate cannot be parsed.
+    #[error("the certificate is damaged or not in PEM format")]
+    NotPem,
+    /// The file has only other content.
+    #[error("there is no certificate in the TLS certificate file")]
+    Empty,
+    /// The key cannot be parsed.
+    #[error("the private key cannot be read (keys with a passphrase are not supported): {0}")]
+    Key(#[source] rustls::pki_types::pem::Error),
+    /// The authority or its revocation lists cannot verify certificates.
+    #[error("the CA of client certificates cannot be used: {0}")]
+    ClientAuthority(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The key is not that of the certificate, or its kind is not supported.
+    #[error("the certificate and the key cannot be used: {0}")]
+    Pair(#[from] rustls::Error),
 }

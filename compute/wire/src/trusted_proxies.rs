@@ -21,15 +21,15 @@ pub enum TrustedProxy {
 }
 
 impl FromStr for TrustedProxy {
-    type Err = String;
+    type Err = InvalidProxy;
 
-    fn from_str(text: &str) -> Result<TrustedProxy, String> {
+    fn from_str(text: &str) -> Result<TrustedProxy, InvalidProxy> {
         let is_name = text.bytes().any(|byte| byte.is_ascii_alphabetic())
             && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
         match text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()) {
             Ok(network) => Ok(TrustedProxy::Network(network)),
             Err(_) if is_name => Ok(TrustedProxy::Host(text.to_owned())),
-            Err(_) => Err(format!("{text:?} is not an address, a network such as 10.0.0.0/8, or a host name")),
+            Err(_) => Err(InvalidProxy(text.to_owned())),
         }
     }
 }
@@ -70,6 +70,11 @@ impl TrustedProxies {
         let _: Vec<()> = futures::future::join_all(names).await;
     }
 }
+
+/// A text that names no [`TrustedProxy`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not an address, a network such as 10.0.0.0/8, or a host name")]
+pub struct InvalidProxy(String);
 
 #[cfg(test)]
 mod tests {

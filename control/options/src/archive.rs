@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
 use alluvium_logstore::LogStore;
-use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver};
+use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, ArchiveRoundError, Archiver};
 use alluvium_process::{CommandError, Context, command_error, shell, size};
 use alluvium_storage::object::ObjectStore;
 use clap::Args;
@@ -149,8 +149,10 @@ impl Archive {
     /// Archives the last commits of a log's only node, after the result of [`start`] has been dropped.
     pub async fn finish(self, log: &LogStore) {
         let finished = tokio::time::timeout(FINISH_WITHIN, Archiver::catch_up(log, self.config)).await;
-        if let Err(reason) = finished.unwrap_or_else(|_| Err("the object store does not answer".to_owned())) {
-            tracing::warn!(reason, "the last commits are only in the data directory, not in {}", self.url);
+        if let Err(reason) =
+            finished.unwrap_or_else(|_| Err(ArchiveRoundError::Store("the object store does not answer".to_owned())))
+        {
+            tracing::warn!(%reason, "the last commits are only in the data directory, not in {}", self.url);
         }
     }
 }

@@ -74,7 +74,7 @@ impl SecretOptions {
         let paths = [&self.cluster_tls_authority, &self.cluster_tls_certificate, &self.cluster_tls_key];
         reload::follow("cluster-tls", paths.into_iter().flatten().cloned().collect(), move || {
             let Some([authority, certificate, key]) = options.certificates()? else { return Ok(()) };
-            tls.replace(&authority, &certificate, &key).map_err(CommandError::new)
+            tls.replace(&authority, &certificate, &key).map_err(CommandError::from)
         })
     }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use alluvium_pageserver::cluster::agent::StoreCheck;
+use alluvium_pageserver::cluster::directory::DirectoryError;
 use alluvium_process::{CommandError, Context, command_error, shell};
 use alluvium_storage::object::{
     Bucket, ObjectStore, ProbeError, S3Credentials, S3Options, create_bucket, is_bucket_url,
@@ -76,9 +77,10 @@ impl StoreArguments {
     pub async fn open_through_outage(&self) -> Result<(ObjectStore, StoreCheck), CommandError> {
         let store = self.s3.open(&self.store)?;
         let check = self.s3.clone().check_when_reachable(self.store.clone(), store.clone());
-        let mut check: StoreCheck = Box::pin(async { check.await.map_err(|error| error.to_string()) });
+        let mut check: StoreCheck =
+            Box::pin(async { check.await.map_err(|error| DirectoryError::Refused(error.to_string())) });
         if let Ok(outcome) = tokio::time::timeout(CHECKED_WITHIN, &mut check).await {
-            outcome.map_err(CommandError::new)?;
+            outcome?;
             check = Box::pin(std::future::ready(Ok(())));
         }
         Ok((store, check))

@@ -73,12 +73,8 @@ impl Archiver {
 
     /// Archives everything that is committed, once, if `store` leads. For the end of a log's only node, when its archiver has
     /// stopped.
-    pub async fn catch_up(store: &LogStore, config: ArchiveConfig) -> Result<(), String> {
-        match Work::new((*store.local_client()).clone(), config).round().await {
-            Ok(()) => Ok(()),
-            Err(ArchiveRoundError::Log(error)) => Err(error.to_string()),
-            Err(ArchiveRoundError::Store(reason) | ArchiveRoundError::Fatal(reason)) => Err(reason),
-        }
+    pub async fn catch_up(store: &LogStore, config: ArchiveConfig) -> Result<(), ArchiveRoundError> {
+        Work::new((*store.local_client()).clone(), config).round().await
     }
 
     /// Resolves when the store cannot be used for an archive at all, with the reason, or when the node has stopped.

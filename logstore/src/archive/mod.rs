@@ -48,10 +48,11 @@ pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
 pub use reader::{ReadError, find_piece};
 pub use recovery_point::{
-    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage, mark_fence,
-    starting_state,
+    BeginError, LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage,
+    mark_fence, starting_state,
 };
 pub use repair::{request_check, request_repair};
+pub use round::ArchiveRoundError;
 pub use scrub::{PieceCheck, check_piece};
 
 use crate::LogStore;
@@ -167,13 +168,13 @@ pub async fn give_up(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Resu
 }
 
 /// Begins a log of one node that was opened without peers and is still blank: with the state of a restore, if `archive` has one.
-pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), String> {
-    if log.view().await.map_err(|error| error.to_string())?.is_blank {
+pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), BeginError> {
+    if log.view().await?.is_blank {
         let restored = match archive {
             Some(archive) => starting_state(archive, log.raft_id()).await?,
             None => None,
         };
-        log.bootstrap(Members::default(), restored).await.map_err(|error| error.to_string())?;
+        log.bootstrap(Members::default(), restored).await?;
     }
     Ok(())
 }

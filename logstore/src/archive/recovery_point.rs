@@ -250,24 +250,46 @@ impl RecoveryObject {
 
 /// The state that a blank log begins with: `None` beside a store without a database, else that of a completed restore, which
 /// `claimant` (a Raft id) takes for itself. An error tells the operator why the log must not begin yet.
-pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, String> {
-    let found =
-        RecoveryObject::read(store).await.map_err(|error| format!("the WAL archive cannot be read: {error}"))?;
+pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, BeginError> {
+    let found = RecoveryObject::read(store).await.map_err(BeginError::Unreadable)?;
     let Some((found, version)) = found else { return Ok(None) };
     let reason = match found.stage {
         Stage::Claimed(by) if by == claimant => return Ok(Some(found.point.state)),
         Stage::Prepared => {
             let claimed = RecoveryObject { stage: Stage::Claimed(claimant), ..found };
-            claimed.swap(store, Some(&version)).await.map_err(|error| error.to_string())?;
+            claimed.swap(store, Some(&version)).await?;
             return Ok(Some(claimed.point.state));
         }
-        Stage::Live | Stage::Claimed(_) => {
-            "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl disaster-recovery`"
-        }
-        Stage::Restoring(_) | Stage::Importing(_) => {
-            "a restore of the object store has not finished: wait for `alluvium ctl disaster-recovery`, or repeat it if it was killed"
-        }
-        Stage::Backup => "the object store holds backups: run `alluvium ctl disaster-recovery` to start from one",
+        Stage::Live | Stage::Claimed(_) => BeginError::HoldsDatabase,
+        Stage::Restoring(_) | Stage::Importing(_) => BeginError::Restoring,
+        Stage::Backup => BeginError::HoldsBackups,
     };
-    Err(reason.to_owned())
+    Err(reason)
+}
+
+/// The reason why an empty log cannot begin.
+#[derive(Debug, thiserror::Error)]
+pub enum BeginError {
+    /// Retry, or tell the operator, as the source says.
+    #[error("the WAL archive cannot be read: {0}")]
+    Unreadable(#[source] RecoveryError),
+    /// Retry: the claim of a restored store was not written.
+    #[error(transparent)]
+    Claim(#[from] SwapError),
+    /// Stop: the log itself does not work.
+    #[error(transparent)]
+    Log(#[from] crate::client::LogError),
+    /// Tell the operator: the store belongs to another log.
+    #[error(
+        "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl disaster-recovery`"
+    )]
+    HoldsDatabase,
+    /// Wait for the end of the restore.
+    #[error(
+        "a restore of the object store has not finished: wait for `alluvium ctl disaster-recovery`, or repeat it if it was killed"
+    )]
+    Restoring,
+    /// Tell the operator: no backup has been chosen.
+    #[error("the object store holds backups: run `alluvium ctl disaster-recovery` to start from one")]
+    HoldsBackups,
 }

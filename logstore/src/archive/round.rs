@@ -14,13 +14,16 @@ use crate::client::{LogChunk, LogError};
 const GROUP_OVERHEAD_BYTES: usize = 64;
 
 /// Why a round ended early.
-#[derive(Debug)]
-pub(super) enum ArchiveRoundError {
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveRoundError {
     /// The log does not answer or this node does not lead any more: the next round will see.
+    #[error("{0}")]
     Log(LogError),
     /// The object store does not do its work, or holds what it should not.
+    #[error("{0}")]
     Store(String),
     /// The node must stop: the store breaks its contract, or a restore has fenced this log.
+    #[error("{0}")]
     Fatal(String),
 }
 

@@ -265,7 +265,7 @@ impl Joining {
                     Some(archive) => starting_state(archive, self.raft_id).await,
                     None => Ok(None),
                 };
-                let restored = restored.map_err(|reason| LogError::Unavailable { reason })?;
+                let restored = restored.map_err(|error| LogError::Unavailable { reason: error.to_string() })?;
                 let (nodes, is_restored) = (members.nodes().len(), restored.is_some());
                 tracing::info!(
                     nodes,

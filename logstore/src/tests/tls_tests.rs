@@ -53,6 +53,6 @@ async fn only_the_clusters_certificates_are_taken() {
     }
     assert_eq!(store.client().status(BranchId(1)).await.expect("status").durable_lsn, end);
     let mixed = Tls::new(ours.authority.as_bytes(), ours.certificate.as_bytes(), others.key.as_bytes());
-    assert!(mixed.expect_err("another's key").contains("cannot be used"));
+    assert!(mixed.expect_err("another's key").to_string().contains("cannot be used"));
     tokio::task::block_in_place(|| store.shutdown());
 }

@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_secs(2);
 const LEFT_ALONE: Duration = Duration::from_secs(5);
 
 /// Makes a client of the page server at an address, or says why that cannot be one.
-type Connect = dyn Fn(&str) -> Result<Arc<dyn JobSource>, String> + Send + Sync;
+type Connect = dyn Fn(&str) -> Result<Arc<dyn JobSource>, SourceError> + Send + Sync;
 
 /// The page servers that the directory names.
 pub struct Discovery {
@@ -38,7 +38,7 @@ impl Discovery {
     /// Knows no server yet.
     pub fn new(
         directory: Directory,
-        connect: impl Fn(&str) -> Result<Arc<dyn JobSource>, String> + Send + Sync + 'static,
+        connect: impl Fn(&str) -> Result<Arc<dyn JobSource>, SourceError> + Send + Sync + 'static,
     ) -> Arc<Discovery> {
         Arc::new(Discovery { directory, connect: Box::new(connect), servers: Mutex::default() })
     }
@@ -57,7 +57,7 @@ impl Discovery {
                     let known = Server { client, not_before: Mutex::new(None) };
                     servers.insert(server.address.clone(), Arc::new(known));
                 }
-                Err(reason) => tracing::warn!(reason, "cannot poll a page server for compaction jobs"),
+                Err(reason) => tracing::warn!(%reason, "cannot poll a page server for compaction jobs"),
             }
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_logstore::client::filter::unfiltered;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::Lsn;
+use alluvium_storage::batch::BatchError;
 use alluvium_storage::layer::DiskCache;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use futures::StreamExt;
@@ -19,6 +20,7 @@ use crate::ingest::decode::LogDecoder;
 use crate::ingest::stream_filter::filter_of;
 use crate::metrics as names;
 use crate::shard::Shard;
+use crate::shard::error::OwnerError;
 
 /// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -56,8 +58,28 @@ pub(crate) async fn ingest(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     }
 }
 
+/// The reason why a stream has ended early. The caller subscribes again after a pause.
+#[derive(Debug, thiserror::Error)]
+enum StreamBroke {
+    /// The log has refused or ended the subscription.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The log is trimmed, and the check whether this server still owns the shard has failed.
+    #[error("{0}; {1}")]
+    MaybeStranded(LogError, OwnerError),
+    /// A batch cannot be decoded.
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// The stream has ended without an error.
+    #[error("the log service closed the WAL stream")]
+    Closed,
+    /// The stream is open, and does not deliver the log that exists.
+    #[error("the WAL stream is stalled at {read_until}, but the WAL ends at {end}")]
+    Stalled { read_until: Lsn, end: Lsn },
+}
+
 /// Reads one stream to its end: for ever, or up to where a descendant leaves it.
-async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) -> Result<(), String> {
+async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) -> Result<(), StreamBroke> {
     // What an earlier stream left in the buffer before it broke counts.
     shard.announce_log();
     let from_lsn = shard.ingested();
@@ -69,10 +91,12 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     };
     let mut pieces = match subscribed {
         Err(error @ LogError::Trimmed { .. }) => {
-            shard.set_stranded().await.map_err(|unknown| format!("{error}; {unknown}"))?;
-            return Err(error.to_string());
+            return Err(match shard.set_stranded().await {
+                Ok(()) => error.into(),
+                Err(unknown) => StreamBroke::MaybeStranded(error, unknown),
+            });
         }
-        subscribed => subscribed.map_err(|error| error.to_string())?,
+        subscribed => subscribed?,
     };
     // Any node of the log serves a stream, also one that hears nothing of the others any more: whether there is more to
     // read, the leader knows.
@@ -88,8 +112,8 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     loop {
         tokio::select! {
             piece = pieces.next() => {
-                let Some(piece) = piece else { return Err("the log service closed the WAL stream".to_owned()) };
-                let piece = piece.map_err(|error| error.to_string())?;
+                let Some(piece) = piece else { return Err(StreamBroke::Closed) };
+                let piece = piece?;
                 let piece_end = piece.end_lsn();
                 metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
                 (read_until, heard, owed) = (read_until.max(piece_end), Instant::now(), None);
@@ -97,10 +121,10 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 if read_until >= stalls.owed {
                     stalls.count = 0;
                 }
-                decoder.feed(piece).map_err(|error| error.to_string())?;
+                decoder.feed(piece)?;
                 loop {
                     let (more, held_bytes) =
-                        shard.insert_next(&mut decoder, until).map_err(|error| error.to_string())?;
+                        shard.insert_next(&mut decoder, until)?;
                     if held_bytes >= shard.config.buffer_bytes.min(MAX_BUFFER_BYTES) {
                         shard.announce_log();
                         shard.freeze();
@@ -127,7 +151,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 if heard.elapsed() >= owed.map_or(silence, |_| stalls.patience()) {
                     if let Some(end) = owed {
                         *stalls = Stalls { count: stalls.count.saturating_add(1), owed: end };
-                        return Err(format!("the WAL stream is stalled at {read_until}, but the WAL ends at {end}"));
+                        return Err(StreamBroke::Stalled { read_until, end });
                     }
                     let length = if silence == IDLE_SILENCE { shard.stream_lengths.of(log, stream).await } else { None };
                     if length.is_none() || length != read_length {

@@ -75,7 +75,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
         ..LogStoreConfig::new(scratch.0.join("log"))
     };
     let log = block_in_place(|| LogStore::open(config))?;
-    begin_alone(&log, Some(&objects)).await.map_err(CommandError::new)?;
+    begin_alone(&log, Some(&objects)).await?;
     log.set_archive(objects.clone());
     let config = PageServerConfig { repairs_damage: false, ..PageServerConfig::new(MAIN_BRANCH, MEMORY_BYTES) };
     let (pages, placing) = local_pages::start(config, &objects, &log).await?;

@@ -39,7 +39,7 @@ impl CertificateArguments {
             if files.has(&record) && [IMPORTED, &listed].contains(&files.read(&record)?.as_str()) {
                 continue;
             }
-            let new_key = trial::new_key().map_err(CommandError::new)?;
+            let new_key = trial::new_key()?;
             let authority_key = files.kept(&format!("{kind}-authority-key.pem"), || new_key)?;
             let made = trial::issue(&format!("Alluvium {kind} authority"), &authority_key, hosts);
             let made = made.with_context(|| format!("cannot generate a certificate for {listed}"))?;

@@ -529,9 +529,9 @@ impl Agent {
         let removed = match record.deleting {
             true => self.host.remove_objects(branch).await,
             false => self.host.has_objects(branch).await.and_then(|has| match has {
-                true => {
-                    Err("an ancestor is missing from the cluster metadata, but the branch still has objects".to_owned())
-                }
+                true => Err(DirectoryError::Refused(
+                    "an ancestor is missing from the cluster metadata, but the branch still has objects".to_owned(),
+                )),
                 false => Ok(()),
             }),
         };

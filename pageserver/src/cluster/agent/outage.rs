@@ -35,7 +35,7 @@ use crate::shard::stand_in::is_on_disk;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A check of the store that must pass before a server uses it. It waits through an outage, and its error ends the server.
-pub type StoreCheck = BoxFuture<'static, Result<(), String>>;
+pub type StoreCheck = BoxFuture<'static, Result<(), DirectoryError>>;
 
 impl Agent {
     /// Makes the agent wait for `check` before its first request to the store. Its shards are served from local disk meanwhile.
@@ -49,7 +49,7 @@ impl Agent {
         let check = self.store_check.lock().take();
         let entering = async {
             if let Some(check) = check {
-                check.await.map_err(DirectoryError::Refused)?;
+                check.await?;
             }
             self.enter(layout).await
         };

@@ -63,44 +63,38 @@ impl fmt::Debug for Tls {
 }
 
 /// Certificates in a PEM file.
-fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(pem: &[u8], what: &'static str) -> Result<Vec<CertificateDer<'static>>, UnusableCertificates> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|_| format!("{what} is damaged or not in PEM format"))?;
-    if found.is_empty() { Err(format!("there is no certificate in {what}")) } else { Ok(found) }
+    let found = found.map_err(|_| UnusableCertificates::NotPem(what))?;
+    if found.is_empty() { Err(UnusableCertificates::Empty(what)) } else { Ok(found) }
 }
 
 impl Configs {
-    fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Configs, String> {
+    fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Configs, UnusableCertificates> {
         let chain = certificates(certificate, "the certificate")?;
-        let key =
-            PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("the private key cannot be read: {error}"))?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(UnusableCertificates::Key)?;
         let mut roots = RootCertStore::empty();
         for trusted in certificates(authority, "the CA certificate")? {
-            roots.add(trusted).map_err(|error| format!("the CA certificate cannot be used: {error}"))?;
+            roots.add(trusted).map_err(|error| UnusableCertificates::Authority(error.into()))?;
         }
         let roots = Arc::new(roots);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let cannot = |error: rustls::Error| format!("the certificate and the key cannot be used: {error}");
+
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .map_err(|error| format!("the CA certificate cannot be used: {error}"))?;
+            .map_err(|error| UnusableCertificates::Authority(error.into()))?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(cannot)?
+            .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(cannot)?;
+            .with_single_cert(chain.clone(), key.clone_key())?;
         server.alpn_protocols = vec![Protocol::Grpc.name().to_vec(), Protocol::Frames.name().to_vec()];
         let admin = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key.clone_key()))
-            .map_err(cannot)?;
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key.clone_key()))?;
         let client = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(cannot)?
+            .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key)
-            .map_err(cannot)?;
+            .with_client_auth_cert(chain, key)?;
         let speaking = |protocol: Protocol| {
             let mut client = client.clone();
             client.alpn_protocols = vec![protocol.name().to_vec()];
@@ -114,12 +108,12 @@ impl Configs {
 impl Tls {
     /// Of the authority's certificate, this process's own with those that vouch for it, and its key: all as PEM. Says what is wrong
     /// with them.
-    pub fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Tls, String> {
+    pub fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Tls, UnusableCertificates> {
         Ok(Tls(Arc::new(RwLock::new(Configs::new(authority, certificate, key)?))))
     }
 
     /// Replaces all three for connections from now on. After an error everything stays as it was.
-    pub fn replace(&self, authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<(), String> {
+    pub fn replace(&self, authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<(), UnusableCertificates> {
         let next = Configs::new(authority, certificate, key)?;
         *self.0.write() = next;
         Ok(())
@@ -155,4 +149,24 @@ impl Tls {
         let protocol = if is_framed { Protocol::Frames } else { Protocol::Grpc };
         Ok((TierStream::encrypted(socket, session.into()), protocol))
     }
+}
+
+/// A fault in the files of a [`Tls`]. The operator must replace them.
+#[derive(Debug, thiserror::Error)]
+pub enum UnusableCertificates {
+    /// The named file cannot be parsed.
+    #[error("{0} is damaged or not in PEM format")]
+    NotPem(&'static str),
+    /// The named file has only other content.
+    #[error("there is no certificate in {0}")]
+    Empty(&'static str),
+    /// The key cannot be parsed.
+    #[error("the private key cannot be read: {0}")]
+    Key(#[source] rustls::pki_types::pem::Error),
+    /// The authority cannot verify certificates.
+    #[error("the CA certificate cannot be used: {0}")]
+    Authority(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The key is not that of the certificate, or its kind is not supported.
+    #[error("the certificate and the key cannot be used: {0}")]
+    Pair(#[from] rustls::Error),
 }

@@ -13,31 +13,30 @@ pub struct TrialCertificates {
 }
 
 /// Makes one certificate for processes that are reached by these names or addresses, under an authority that forgets its key.
-pub fn make(hosts: Vec<String>) -> Result<TrialCertificates, String> {
+pub fn make(hosts: Vec<String>) -> Result<TrialCertificates, rcgen::Error> {
     issue("Alluvium trial authority", &new_key()?, hosts)
 }
 
 /// A new private key, as PEM.
-pub fn new_key() -> Result<String, String> {
-    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| error.to_string())
+pub fn new_key() -> Result<String, rcgen::Error> {
+    KeyPair::generate().map(|key| key.serialize_pem())
 }
 
 /// The same as [`make`] under the authority with this name and private key. Its earlier certificates verify the new one too.
-pub fn issue(name: &str, authority_key: &str, hosts: Vec<String>) -> Result<TrialCertificates, String> {
-    let text = |error: rcgen::Error| error.to_string();
+pub fn issue(name: &str, authority_key: &str, hosts: Vec<String>) -> Result<TrialCertificates, rcgen::Error> {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     authority.distinguished_name.push(DnType::CommonName, name);
-    let authority_key = KeyPair::from_pem(authority_key).map_err(text)?;
-    let authority_certificate = authority.self_signed(&authority_key).map_err(text)?;
-    let mut own = CertificateParams::new(hosts).map_err(text)?;
+    let authority_key = KeyPair::from_pem(authority_key)?;
+    let authority_certificate = authority.self_signed(&authority_key)?;
+    let mut own = CertificateParams::new(hosts)?;
     own.distinguished_name.push(DnType::CommonName, "Alluvium");
     own.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // Strict verifiers, such as Python's, require it.
     own.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate().map_err(text)?;
-    let certificate = own.signed_by(&key, &Issuer::new(authority, authority_key)).map_err(text)?;
+    let key = KeyPair::generate()?;
+    let certificate = own.signed_by(&key, &Issuer::new(authority, authority_key))?;
     Ok(TrialCertificates {
         authority: authority_certificate.pem(),
         certificate: certificate.pem(),

@@ -108,7 +108,7 @@ impl Plane {
         });
         let cache_nodes = (options.cache_nodes > 0).then(|| {
             let (plane, from) = (Arc::downgrade(self), process.clone());
-            let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
+            let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, _> {
                 let id = address.parse().expect("addresses here are numbers");
                 let node = Arc::new(Reached { plane: plane.clone(), from: from.clone(), id });
                 Ok(match crate::encryption::is_on() {
