@@ -13,7 +13,7 @@ use alluvium_storage::object::{ObjectError, ObjectStore};
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
@@ -103,22 +103,24 @@ impl PageHost {
     }
 
     /// Takes a shard over and serves it from now on.
-    pub async fn attach(
-        &self,
-        branch_history: &BranchHistory,
+    pub fn attach<'a>(
+        &'a self,
+        branch_history: &'a BranchHistory,
         shard: ShardId,
         layout: ShardLayout,
-    ) -> Result<(), StartError> {
-        let log = self.log_of(branch_history);
-        self.hold_logs(branch_history, shard, log.as_ref()).await?;
-        self.hold_for_split(branch_history, (shard, layout), log.as_ref()).await?;
-        let config = self.shard_config(branch_history, shard, layout);
-        let server = PageServer::start_beside(config, &self.caches, self.store.clone(), log).await.map(Arc::new)?;
-        let served = Served { client: server.client(), server };
-        let before = self.shards.write().insert((branch_history.branch(), shard), served);
-        // It has lost its shard to the new one.
-        drop(before);
-        Ok(())
+    ) -> BoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            let log = self.log_of(branch_history);
+            self.hold_logs(branch_history, shard, log.as_ref()).await?;
+            self.hold_for_split(branch_history, (shard, layout), log.as_ref()).await?;
+            let config = self.shard_config(branch_history, shard, layout);
+            let server = PageServer::start_beside(config, &self.caches, self.store.clone(), log).await.map(Arc::new)?;
+            let served = Served { client: server.client(), server };
+            let before = self.shards.write().insert((branch_history.branch(), shard), served);
+            // It has lost its shard to the new one.
+            drop(before);
+            Ok(())
+        })
     }
 
     /// Keeps the reason why a shard could not be attached, for probes.

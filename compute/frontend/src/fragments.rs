@@ -12,6 +12,7 @@ use alluvium_transport::listener::{incoming_calls, serve_calls};
 use alluvium_transport::secret::Secret;
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use metrics::counter;
 use tokio::runtime::Handle;
@@ -25,26 +26,30 @@ const READY_BATCHES: usize = 2;
 
 /// Listens for other computes; returns the bound address. `address`: to listen at; none: any port of `ip`, or of this machine alone where
 /// the cluster has no secret.
-pub async fn listen(
+pub fn listen(
     address: Option<SocketAddr>,
     ip: IpAddr,
     secret: &Secret,
     served: watch::Receiver<Served>,
-) -> Result<SocketAddr, CommandError> {
-    let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
-    let (listener, address) = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
-    if secret.is_empty() && !address.ip().is_loopback() {
-        return Err(command_error!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
-    }
-    let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
-    let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
-    // UNSUPERVISED: the task is the listener.
-    tokio::spawn(async move {
-        if let Err(error) = serving.await {
-            tracing::error!(%error, "the service for distributed queries has stopped");
+) -> BoxFuture<'_, Result<SocketAddr, CommandError>> {
+    Box::pin(async move {
+        let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
+        let (listener, address) = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
+        if secret.is_empty() && !address.ip().is_loopback() {
+            return Err(command_error!(
+                "--peer-listen {address} is not a loopback address: it needs --cluster-token-file"
+            ));
         }
-    });
-    Ok(address)
+        let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
+        let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
+        // UNSUPERVISED: the task is the listener.
+        tokio::spawn(async move {
+            if let Err(error) = serving.await {
+                tracing::error!(%error, "the service for distributed queries has stopped");
+            }
+        });
+        Ok(address)
+    })
 }
 
 /// The service.

@@ -9,6 +9,7 @@ use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, FrontEnd, Host, start_local_primary};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_process::{CommandError, Context};
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -32,19 +33,21 @@ pub struct Serving {
 
 impl Primary {
     /// Opens the branch that is named `main` now.
-    pub async fn open(&self) -> Result<Serving, CommandError> {
-        let (branch, compute) = start_local_primary(&self.host.process.node.clients, &self.config).await?;
-        let listener = self.listener.try_clone().and_then(TcpListener::from_std);
-        *self.host.port.listener.lock() = Some(listener.context("cannot use the SQL port")?);
-        let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
-        self.served.send_replace(Served {
-            branch_name: MAIN_NAME.to_owned(),
-            instance: PRIMARY.to_owned(),
-            compute: Some(compute.clone()),
-            server: Some(front.server()),
-            ..Served::new(branch.id, branch.log.clone())
-        });
-        Ok(Serving { branch, compute, front })
+    pub fn open(&self) -> BoxFuture<'_, Result<Serving, CommandError>> {
+        Box::pin(async move {
+            let (branch, compute) = start_local_primary(&self.host.process.node.clients, &self.config).await?;
+            let listener = self.listener.try_clone().and_then(TcpListener::from_std);
+            *self.host.port.listener.lock() = Some(listener.context("cannot use the SQL port")?);
+            let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
+            self.served.send_replace(Served {
+                branch_name: MAIN_NAME.to_owned(),
+                instance: PRIMARY.to_owned(),
+                compute: Some(compute.clone()),
+                server: Some(front.server()),
+                ..Served::new(branch.id, branch.log.clone())
+            });
+            Ok(Serving { branch, compute, front })
+        })
     }
 
     /// Leaves a branch that a restore in place has renamed, and opens its successor.

@@ -11,6 +11,7 @@ use alluvium_failover::{ComputeNode, LocalPool, NodeConfig, RoleSource};
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::{CommandError, Context, command_error, shell, threads};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
@@ -57,33 +58,37 @@ impl ReplicaSettings {
     }
 
     /// Starts all nodes, and waits until `size` of them serve. `None`: as many as at the last start.
-    pub async fn start(
+    pub fn start<'a>(
         self,
-        directory: &DataDirectory,
-        computes: &Computes,
+        directory: &'a DataDirectory,
+        computes: &'a Computes,
         size: Option<u32>,
-    ) -> Result<Replicas, CommandError> {
-        let size = size.or(LocalPool::stored_size(computes).await).unwrap_or(0);
-        threads::check(1 + size, self.process.settings.max_connections)?;
-        let (reserved, address) = match shell::reserve(self.listen) {
-            Ok(reserved) => reserved,
-            Err(error) if size > 0 => return Err(command_error!("{error}; choose another address with --read-listen")),
-            Err(error) => {
-                tracing::info!(%error, "read replicas are disabled");
-                return Ok(Replicas::default());
+    ) -> BoxFuture<'a, Result<Replicas, CommandError>> {
+        Box::pin(async move {
+            let size = size.or(LocalPool::stored_size(computes).await).unwrap_or(0);
+            threads::check(1 + size, self.process.settings.max_connections)?;
+            let (reserved, address) = match shell::reserve(self.listen) {
+                Ok(reserved) => reserved,
+                Err(error) if size > 0 => {
+                    return Err(command_error!("{error}; choose another address with --read-listen"));
+                }
+                Err(error) => {
+                    tracing::info!(%error, "read replicas are disabled");
+                    return Ok(Replicas::default());
+                }
+            };
+            let mut nodes = Vec::new();
+            for number in 1..=MAX_REPLICAS {
+                nodes.push(self.node(format!("replica-{number}"), directory, address).await?);
             }
-        };
-        let mut nodes = Vec::new();
-        for number in 1..=MAX_REPLICAS {
-            nodes.push(self.node(format!("replica-{number}"), directory, address).await?);
-        }
-        let pool = LocalPool::start(computes, size, nodes).await;
-        let pool = pool.context("cannot start the read replicas")?;
-        Ok(Replicas {
-            address: (size > 0).then_some(address),
-            reserved: Some(address),
-            pool,
-            _reserved: Some(reserved),
+            let pool = LocalPool::start(computes, size, nodes).await;
+            let pool = pool.context("cannot start the read replicas")?;
+            Ok(Replicas {
+                address: (size > 0).then_some(address),
+                reserved: Some(address),
+                pool,
+                _reserved: Some(reserved),
+            })
         })
     }
 

@@ -14,6 +14,7 @@ use alluvium_pageserver::damage::branch_objects;
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
 use alluvium_storage::{BranchId, Lsn, ShardId, stored_columns};
+use futures::future::BoxFuture;
 
 use crate::Stores;
 use crate::catalog::BackupStore;
@@ -121,38 +122,41 @@ fn refused<T>(reason: &str) -> Result<T, BackupError> {
 
 impl Restore {
     /// Reads and checks what a restore of `target` needs; of layers, only those that are known as damaged. Changes nothing.
-    pub async fn plan(target: Stores, source: Source) -> Result<Restore, BackupError> {
-        let found = RecoveryObject::read(&target.archive).await?;
-        let stage = found.as_ref().map(|(found, _)| found.stage);
-        let own_backups = BackupStore::new(target.objects.clone(), 0);
-        let holds_backups = matches!(stage, Some(Stage::Backup | Stage::Importing(_))) && own_backups.exists().await?;
-        match source {
-            Source::Own if holds_backups => Restore::of_backup(target, found, &own_backups, None, None).await,
-            Source::OwnBackup(id) if holds_backups => {
-                Restore::of_backup(target, found, &own_backups, Some(id), None).await
+    pub fn plan(target: Stores, source: Source) -> BoxFuture<'static, Result<Restore, BackupError>> {
+        Box::pin(async move {
+            let found = RecoveryObject::read(&target.archive).await?;
+            let stage = found.as_ref().map(|(found, _)| found.stage);
+            let own_backups = BackupStore::new(target.objects.clone(), 0);
+            let holds_backups =
+                matches!(stage, Some(Stage::Backup | Stage::Importing(_))) && own_backups.exists().await?;
+            match source {
+                Source::Own if holds_backups => Restore::of_backup(target, found, &own_backups, None, None).await,
+                Source::OwnBackup(id) if holds_backups => {
+                    Restore::of_backup(target, found, &own_backups, Some(id), None).await
+                }
+                Source::OwnBackup(_) => refused("the store holds no backups"),
+                _ if holds_backups => refused("the store holds backups: restore into an empty one"),
+                Source::Own => Restore::in_place(target, None).await,
+                Source::Survivor(survivor) => Restore::in_place(target, Some(survivor)).await,
+                Source::Backup(backups, id) => Restore::of_backup(target, found, &backups, id, Some(true)).await,
+                Source::View(backups, id) => Restore::of_backup(target, found, &backups, id, Some(false)).await,
+                Source::Directory(objects, survivor) => {
+                    let log = LogSource::surviving(&objects, None, &survivor).await?;
+                    check_pairing(&objects, &log.point).await?;
+                    let (image, ahead) = Image::capture(&objects, &log.point, &log.trusted, None).await?;
+                    let summary = summarize(&image, &log, &ahead).await?;
+                    let import = Import {
+                        image,
+                        log,
+                        layers: Some(objects.clone()),
+                        checksums: BTreeMap::new(),
+                        is_newest: false,
+                        found,
+                    };
+                    Restore::import(target, import, &objects, summary).await
+                }
             }
-            Source::OwnBackup(_) => refused("the store holds no backups"),
-            _ if holds_backups => refused("the store holds backups: restore into an empty one"),
-            Source::Own => Restore::in_place(target, None).await,
-            Source::Survivor(survivor) => Restore::in_place(target, Some(survivor)).await,
-            Source::Backup(backups, id) => Restore::of_backup(target, found, &backups, id, Some(true)).await,
-            Source::View(backups, id) => Restore::of_backup(target, found, &backups, id, Some(false)).await,
-            Source::Directory(objects, survivor) => {
-                let log = LogSource::surviving(&objects, None, &survivor).await?;
-                check_pairing(&objects, &log.point).await?;
-                let (image, ahead) = Image::capture(&objects, &log.point, &log.trusted, None).await?;
-                let summary = summarize(&image, &log, &ahead).await?;
-                let import = Import {
-                    image,
-                    log,
-                    layers: Some(objects.clone()),
-                    checksums: BTreeMap::new(),
-                    is_newest: false,
-                    found,
-                };
-                Restore::import(target, import, &objects, summary).await
-            }
-        }
+        })
     }
 
     async fn in_place(target: Stores, survivor: Option<Arc<Survivor>>) -> Result<Restore, BackupError> {
@@ -262,22 +266,24 @@ impl Restore {
 
     /// Fences the old cluster and prepares the store for a blank log. After an error other than [`BackupError::Refused`], plan and
     /// run it again. Refused if another restore has overtaken this one since the plan.
-    pub async fn run(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
-        let (archive, fence) = (self.target.archive.clone(), self.fence);
-        let outcome = self.run_steps(renewal, progress).await;
-        // A race shows in many ways, such as a conflict or a missing object.
-        if outcome.is_err()
-            && let Ok(Some((found, _))) = RecoveryObject::read(&archive).await
-        {
-            let is_own = match found.stage {
-                Stage::Restoring(attempt) | Stage::Importing(attempt) => attempt == renewal.archive,
-                _ => found.point.lineage.restored == renewal.now,
-            };
-            if found.fence > fence && !is_own {
-                return Err(superseded());
+    pub fn run(self, renewal: Renewal, progress: &Progress) -> BoxFuture<'_, Result<Summary, BackupError>> {
+        Box::pin(async move {
+            let (archive, fence) = (self.target.archive.clone(), self.fence);
+            let outcome = self.run_steps(renewal, progress).await;
+            // A race shows in many ways, such as a conflict or a missing object.
+            if outcome.is_err()
+                && let Ok(Some((found, _))) = RecoveryObject::read(&archive).await
+            {
+                let is_own = match found.stage {
+                    Stage::Restoring(attempt) | Stage::Importing(attempt) => attempt == renewal.archive,
+                    _ => found.point.lineage.restored == renewal.now,
+                };
+                if found.fence > fence && !is_own {
+                    return Err(superseded());
+                }
             }
-        }
-        outcome
+            outcome
+        })
     }
 
     async fn run_steps(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {

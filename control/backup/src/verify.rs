@@ -2,6 +2,7 @@
 
 use alluvium_logstore::archive::RecoveryObject;
 use alluvium_storage::object::{ObjectError, ObjectStore};
+use futures::future::BoxFuture;
 
 use crate::catalog::{BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
@@ -14,20 +15,22 @@ const MAX_NAMED: usize = 20;
 
 /// Reads all objects that a restore of a backup needs, by default of the newest. The error names those that are missing or damaged, and the
 /// catalog records them for later restores. Beside continuous backups the caller needs a [`crate::Lease`].
-pub async fn verify_objects(
-    backups: &BackupStore,
+pub fn verify_objects<'a>(
+    backups: &'a BackupStore,
     id: Option<u64>,
-    progress: &Progress,
-) -> Result<BackupRecord, BackupError> {
-    let (record, descriptor) = backups.open(id, false).await?;
-    progress.expect(record.size_bytes);
-    let (keys, mut reasons) = find_damage(backups, &descriptor, |_| true, progress).await?;
-    if !keys.is_empty()
-        && let Err(error) = backups.add_suspects(&keys).await
-    {
-        reasons[0] += &format!(" (not recorded, so a restore without --verify will not notice: {error})");
-    }
-    refuse_damage(&record, &reasons).map(|()| record)
+    progress: &'a Progress,
+) -> BoxFuture<'a, Result<BackupRecord, BackupError>> {
+    Box::pin(async move {
+        let (record, descriptor) = backups.open(id, false).await?;
+        progress.expect(record.size_bytes);
+        let (keys, mut reasons) = find_damage(backups, &descriptor, |_| true, progress).await?;
+        if !keys.is_empty()
+            && let Err(error) = backups.add_suspects(&keys).await
+        {
+            reasons[0] += &format!(" (not recorded, so a restore without --verify will not notice: {error})");
+        }
+        refuse_damage(&record, &reasons).map(|()| record)
+    })
 }
 
 /// Reads all objects of a backup that is about to be restored. Writes nothing.

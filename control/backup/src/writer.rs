@@ -23,6 +23,7 @@ use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
 use alluvium_storage::{BranchId, Lsn};
+use futures::future::BoxFuture;
 use metrics::counter;
 use tokio::time::Instant;
 
@@ -168,51 +169,55 @@ impl BackupWriter {
     }
 
     /// Makes a backup of the source's newest recovery point. Only objects that the store lacks are copied.
-    pub async fn run(
-        &mut self,
+    pub fn run<'a>(
+        &'a mut self,
         kind: BackupKind,
         now: WallTime,
-        progress: &Progress,
-    ) -> Result<BackupRecord, BackupError> {
-        let lineage = self.source_point().await?.lineage;
-        if self.inventory.is_none() {
-            self.backups.prepare(lineage).await?;
-        }
-        if kind == BackupKind::OnDemand {
-            self.branches.forget_all();
-        }
-        let (mut copied_bytes, mut last, mut repeated) = (0, None, 0);
-        for _ in 0..MAX_ROUNDS {
-            match self.round(kind, now, progress, &mut copied_bytes).await {
-                Ok(Some(record)) => {
-                    self.reported = None;
-                    if let Err(error) = self.collect_garbage(kind).await {
-                        counter!("alluvium_backup_failures_total").increment(1);
-                        tracing::warn!(%error, "cannot delete the files of old backups");
-                        // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
-                        self.inventory.iter_mut().for_each(|inventory| inventory.chunks.stored.clear());
-                    }
-                    return Ok(record);
-                }
-                Ok(None) => {}
-                Err(BackupError::Damaged(reason)) => {
-                    // The log that goes with it may be the cause.
-                    self.base = None;
-                    let copied = self.inventory.as_ref().map(|inventory| &inventory.known);
-                    self.branches
-                        .forget_incomplete(|layer| copied.is_some_and(|known| known.contains_key(&layer.key())));
-                    repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
-                    if repeated >= ROUNDS_UNTIL_LOST {
-                        self.report_failure(&reason, now).await;
-                        return Err(BackupError::Damaged(reason));
-                    }
-                    last = Some(reason);
-                }
-                Err(error) => return Err(error),
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<BackupRecord, BackupError>> {
+        Box::pin(async move {
+            let lineage = self.source_point().await?.lineage;
+            if self.inventory.is_none() {
+                self.backups.prepare(lineage).await?;
             }
-            tokio::time::sleep(ROUND_PAUSE).await;
-        }
-        Err(BackupError::Unavailable("compaction replaces data files faster than the backup can copy them".to_owned()))
+            if kind == BackupKind::OnDemand {
+                self.branches.forget_all();
+            }
+            let (mut copied_bytes, mut last, mut repeated) = (0, None, 0);
+            for _ in 0..MAX_ROUNDS {
+                match self.round(kind, now, progress, &mut copied_bytes).await {
+                    Ok(Some(record)) => {
+                        self.reported = None;
+                        if let Err(error) = self.collect_garbage(kind).await {
+                            counter!("alluvium_backup_failures_total").increment(1);
+                            tracing::warn!(%error, "cannot delete the files of old backups");
+                            // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
+                            self.inventory.iter_mut().for_each(|inventory| inventory.chunks.stored.clear());
+                        }
+                        return Ok(record);
+                    }
+                    Ok(None) => {}
+                    Err(BackupError::Damaged(reason)) => {
+                        // The log that goes with it may be the cause.
+                        self.base = None;
+                        let copied = self.inventory.as_ref().map(|inventory| &inventory.known);
+                        self.branches
+                            .forget_incomplete(|layer| copied.is_some_and(|known| known.contains_key(&layer.key())));
+                        repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
+                        if repeated >= ROUNDS_UNTIL_LOST {
+                            self.report_failure(&reason, now).await;
+                            return Err(BackupError::Damaged(reason));
+                        }
+                        last = Some(reason);
+                    }
+                    Err(error) => return Err(error),
+                }
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+            Err(BackupError::Unavailable(
+                "compaction replaces data files faster than the backup can copy them".to_owned(),
+            ))
+        })
     }
 
     async fn report_failure(&mut self, reason: &str, now: WallTime) {

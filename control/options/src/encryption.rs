@@ -13,6 +13,7 @@ use alluvium_process::{CommandError, Context, command_error, shell};
 use alluvium_storage::encryption::{MasterKeys, local};
 use alluvium_storage::object::{KeyRing, ObjectError, ObjectStore, RING_OBJECTS};
 use clap::Args;
+use futures::future::BoxFuture;
 
 use super::key_host::OpenRings;
 
@@ -150,34 +151,39 @@ impl EncryptionArguments {
 
     /// The ring beside the log in `directory`; `None` if the log is not encrypted. A new log gets one. Refuses a key that is
     /// wrong, missing or not expected.
-    pub async fn ring_of_log(&self, directory: &Path) -> Result<Option<Arc<KeyRing>>, CommandError> {
-        let refuse = |reason: &str| command_error!("cannot use the WAL directory {}: {reason}", directory.display());
-        let has_ring = RING_OBJECTS.iter().any(|name| directory.join(name).exists());
-        let masters = match self.masters()? {
-            None if has_ring => {
-                return Err(refuse("it is encrypted: set --encryption-key-file or --encryption-key-command"));
-            }
-            None => return Ok(None),
-            Some(_) if !has_ring && has_log(directory) => {
-                return Err(refuse(
-                    "an encryption key was given, but it is not encrypted, or has lost its folder keys/",
-                ));
-            }
-            Some(masters) => masters,
-        };
-        let url =
-            format!("file://{}", std::path::absolute(directory).map_err(|error| refuse(&error.to_string()))?.display());
-        let failed = |error| match error {
-            ObjectError::Url { reason, .. } => refuse(&reason),
-            error => refuse(&error.to_string()),
-        };
-        let ring =
-            Arc::new(KeyRing::new(&ObjectStore::open(&url, shell::retry_policy()).map_err(failed)?, &url, masters));
-        ring.prepare().await.map_err(failed)?;
-        // The log takes its keys without asking the ring.
-        follow(&ring, REFRESH_EVERY);
-        self.open_rings.add(&directory.display().to_string(), &ring);
-        Ok(Some(ring))
+    pub fn ring_of_log<'a>(&'a self, directory: &'a Path) -> BoxFuture<'a, Result<Option<Arc<KeyRing>>, CommandError>> {
+        Box::pin(async move {
+            let refuse =
+                |reason: &str| command_error!("cannot use the WAL directory {}: {reason}", directory.display());
+            let has_ring = RING_OBJECTS.iter().any(|name| directory.join(name).exists());
+            let masters = match self.masters()? {
+                None if has_ring => {
+                    return Err(refuse("it is encrypted: set --encryption-key-file or --encryption-key-command"));
+                }
+                None => return Ok(None),
+                Some(_) if !has_ring && has_log(directory) => {
+                    return Err(refuse(
+                        "an encryption key was given, but it is not encrypted, or has lost its folder keys/",
+                    ));
+                }
+                Some(masters) => masters,
+            };
+            let url = format!(
+                "file://{}",
+                std::path::absolute(directory).map_err(|error| refuse(&error.to_string()))?.display()
+            );
+            let failed = |error| match error {
+                ObjectError::Url { reason, .. } => refuse(&reason),
+                error => refuse(&error.to_string()),
+            };
+            let ring =
+                Arc::new(KeyRing::new(&ObjectStore::open(&url, shell::retry_policy()).map_err(failed)?, &url, masters));
+            ring.prepare().await.map_err(failed)?;
+            // The log takes its keys without asking the ring.
+            follow(&ring, REFRESH_EVERY);
+            self.open_rings.add(&directory.display().to_string(), &ring);
+            Ok(Some(ring))
+        })
     }
 
     /// Refuses a key that is wrong, missing or not expected in the cluster of `log`. A process may have no store that would tell.

@@ -11,6 +11,7 @@ use alluvium_storage::object::{
     Bucket, ObjectStore, ProbeError, S3Credentials, S3Options, create_bucket, is_bucket_url,
 };
 use clap::Args;
+use futures::future::BoxFuture;
 
 use crate::encryption::EncryptionArguments;
 
@@ -148,29 +149,31 @@ impl S3Arguments {
         }
     }
 
-    async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), Unusable> {
-        let Some(key) = probe_key(url) else {
-            let checked = store.check_key().await;
-            return checked.map_err(|error| Unusable { is_transient: error.is_transient(), reason: error.into() });
-        };
-        let lacks_bucket = |error: &ProbeError| {
-            ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| error.to_string().contains(code))
-        };
-        let mut outcome = store.probe(&key).await;
-        // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
-        if url.starts_with("s3://") && self.store_endpoint.is_some() && outcome.as_ref().is_err_and(lacks_bucket) {
-            create_bucket(url, &self.options()?)
-                .await
-                .with_context(|| format!("the bucket of {url} does not exist, and cannot be created"))?;
-            tracing::info!("created the bucket of {url}");
-            outcome = store.probe(&key).await;
-        }
-        outcome.map_err(|error| match lacks_bucket(&error) {
-            true => command_error!("the bucket of {url} does not exist: create it first").into(),
-            false => Unusable {
-                reason: command_error!("the object store {url} cannot be used: {error}"),
-                is_transient: matches!(&error, ProbeError::Object(error) if error.is_transient()),
-            },
+    fn check<'a>(&'a self, url: &'a str, store: &'a ObjectStore) -> BoxFuture<'a, Result<(), Unusable>> {
+        Box::pin(async move {
+            let Some(key) = probe_key(url) else {
+                let checked = store.check_key().await;
+                return checked.map_err(|error| Unusable { is_transient: error.is_transient(), reason: error.into() });
+            };
+            let lacks_bucket = |error: &ProbeError| {
+                ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| error.to_string().contains(code))
+            };
+            let mut outcome = store.probe(&key).await;
+            // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
+            if url.starts_with("s3://") && self.store_endpoint.is_some() && outcome.as_ref().is_err_and(lacks_bucket) {
+                create_bucket(url, &self.options()?)
+                    .await
+                    .with_context(|| format!("the bucket of {url} does not exist, and cannot be created"))?;
+                tracing::info!("created the bucket of {url}");
+                outcome = store.probe(&key).await;
+            }
+            outcome.map_err(|error| match lacks_bucket(&error) {
+                true => command_error!("the bucket of {url} does not exist: create it first").into(),
+                false => Unusable {
+                    reason: command_error!("the object store {url} cannot be used: {error}"),
+                    is_transient: matches!(&error, ProbeError::Object(error) if error.is_transient()),
+                },
+            })
         })
     }
 

@@ -10,24 +10,27 @@ use alluvium_pageserver::cluster::record::Identity;
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::object::ObjectStore;
+use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::{CommandError, Context};
 
 /// Starts it, and returns once the branch `main` is served. The task ends only with a reason to stop the process.
-pub async fn start(
+pub fn start<'a>(
     config: PageServerConfig,
-    objects: &ObjectStore,
-    log: &LogStore,
-) -> Result<(Arc<PageHost>, JoinHandle<DirectoryError>), CommandError> {
-    let directory = Directory::new(log.metadata());
-    let descendants = Arc::new(RegisteredDescendants::new(directory.clone(), objects.clone()));
-    let config = PageServerConfig { descendants: Some(descendants), ..config };
-    let host = Arc::new(PageHost::new(config, objects.clone(), log.client()));
-    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
-    let identity = Identity { id: "dev".to_owned(), address: String::new(), incarnation: Uuid::new_v4() };
-    let serving = Agent::new(identity, directory, host.clone()).start_alone(ShardLayout::SINGLE).await;
-    let serving = serving.context("cannot start the page server")?;
-    Ok((host, tokio::spawn(serving)))
+    objects: &'a ObjectStore,
+    log: &'a LogStore,
+) -> BoxFuture<'a, Result<(Arc<PageHost>, JoinHandle<DirectoryError>), CommandError>> {
+    Box::pin(async move {
+        let directory = Directory::new(log.metadata());
+        let descendants = Arc::new(RegisteredDescendants::new(directory.clone(), objects.clone()));
+        let config = PageServerConfig { descendants: Some(descendants), ..config };
+        let host = Arc::new(PageHost::new(config, objects.clone(), log.client()));
+        #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+        let identity = Identity { id: "dev".to_owned(), address: String::new(), incarnation: Uuid::new_v4() };
+        let serving = Agent::new(identity, directory, host.clone()).start_alone(ShardLayout::SINGLE).await;
+        let serving = serving.context("cannot start the page server")?;
+        Ok((host, tokio::spawn(serving)))
+    })
 }

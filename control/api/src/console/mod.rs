@@ -31,13 +31,22 @@ use std::time::Duration;
 
 use alluvium_cluster::health::monitor::Monitor;
 use alluvium_cluster::{Computes, Refusal, Storage, TierClient};
-pub(crate) use assets::router as assets;
 use async_trait::async_trait;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use utoipa::OpenApi;
+
+use crate::admin::{Access, Admin, ErrorBody, Scope, as_caller, in_json};
+
+pub(crate) use assets::router as assets;
 pub use charts::Charts;
 pub use damage::{Damage, Repair};
 pub use drawing::{Chart, Series, Unit};
@@ -48,13 +57,11 @@ pub use insights::plans::{MAX_PLANS, Plan, Plans};
 pub use insights::{CacheTier, Insights, LoadShare, StatementInsight};
 pub use log::{LogNode, LogService, NewLogNode};
 pub use node::Question;
-use parking_lot::Mutex;
 pub use replication::{Flow, FlowKind, Flows};
 pub use schema::Login;
 pub use schema::diff::{DiffRequest, Difference, SchemaDiff};
 pub use schema::roles::{Database, Role, Roles};
 pub use schema::tables::{ScanCounts, Table, TableColumn, TableFilter, TableIndex, Tables};
-use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use shards::{
     Compaction, CompactionJob, Compactor, MoveRequest, Scrub, ScrubRequest, ServerCompaction, Shard, ShardScrub,
@@ -62,12 +69,7 @@ pub use shards::{
 };
 pub use sql::Endpoints;
 pub use sql_client::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlStream, SqlTarget};
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
 pub use usage::{BranchStorage, ClusterStorage, ShardStorage};
-use utoipa::OpenApi;
-
-use crate::admin::{Access, Admin, ErrorBody, Scope, as_caller, in_json};
 
 /// Interval of the monitor's rounds.
 const MONITOR_EVERY: Duration = Duration::from_secs(2);
@@ -193,36 +195,38 @@ impl Console {
     }
 
     /// Monitors the cluster, copies the computes' history and scrubs the objects that belong to no shard, until it is dropped.
-    pub async fn run(self: Arc<Self>) {
-        let monitoring = async {
-            loop {
-                let health = self.inspect().await;
-                *self.health.lock() = Some((Instant::now(), health.clone()));
-                health::publish_metrics(&health);
-                self.monitor.note(&health).await;
-                self.record_repairs().await;
-                tokio::time::sleep(MONITOR_EVERY).await;
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let monitoring = async {
+                loop {
+                    let health = self.inspect().await;
+                    *self.health.lock() = Some((Instant::now(), health.clone()));
+                    health::publish_metrics(&health);
+                    self.monitor.note(&health).await;
+                    self.record_repairs().await;
+                    tokio::time::sleep(MONITOR_EVERY).await;
+                }
+            };
+            let expiring = async {
+                while !self.expire_trials().await {
+                    tokio::time::sleep(MONITOR_EVERY).await;
+                }
+                std::future::pending().await
+            };
+            let copying = async {
+                loop {
+                    tokio::time::sleep(Duration::from_secs(INTERVAL_SECONDS)).await;
+                    tokio::join!(self.copy_history(), self.watch_flows());
+                }
+            };
+            tokio::select! {
+                () = monitoring => {}
+                () = copying => {}
+                () = self.keep_history() => {}
+                () = expiring => {}
+                () = self.backups.scrub_periodically() => {}
             }
-        };
-        let expiring = async {
-            while !self.expire_trials().await {
-                tokio::time::sleep(MONITOR_EVERY).await;
-            }
-            std::future::pending().await
-        };
-        let copying = async {
-            loop {
-                tokio::time::sleep(Duration::from_secs(INTERVAL_SECONDS)).await;
-                tokio::join!(self.copy_history(), self.watch_flows());
-            }
-        };
-        tokio::select! {
-            () = monitoring => {}
-            () = copying => {}
-            () = self.keep_history() => {}
-            () = expiring => {}
-            () = self.backups.scrub_periodically() => {}
-        }
+        })
     }
 
     fn check(&self, headers: &HeaderMap, needed: Scope, cluster: &str) -> Result<(), ErrorBody> {

@@ -11,6 +11,7 @@ use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::shard::backup_pages::BackupPages;
 use alluvium_storage::BranchId;
+use futures::future::BoxFuture;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -170,12 +171,14 @@ impl Follower {
 
     /// Follows the backups, through outages of the store and before the first backup exists. Resolves with the reason to stop the
     /// process: the lineage has changed, or the store cannot be served at all.
-    pub async fn run(&self) -> String {
-        tokio::select! {
-            biased;
-            reason = self.follow() => reason,
-            () = self.publish() => unreachable!("metrics are published without end"),
-        }
+    pub fn run(&self) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                reason = self.follow() => reason,
+                () = self.publish() => unreachable!("metrics are published without end"),
+            }
+        })
     }
 
     /// Resolves once the first backup has been replayed, or as much of it as can be.

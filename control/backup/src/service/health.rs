@@ -9,6 +9,7 @@ use std::time::Duration;
 use alluvium_cluster::health::events::{Event, Severity};
 use alluvium_cluster::health::{Problem, ProblemKind};
 use alluvium_logstore::archive::Lineage;
+use futures::future::BoxFuture;
 use metrics::gauge;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -135,16 +136,18 @@ impl Service {
     }
 
     /// Makes the continuous backups and runs the checks, without end. It returns at once in a process without a store of backups.
-    pub async fn run(self: Arc<Service>) {
-        let Some(settings) = self.settings() else { return };
-        // Each has a loop of its own, so that a store that hangs holds up no report.
-        tokio::join!(
-            self.follow(),
-            self.keep_schedule(settings),
-            self.keep_checking_key(),
-            self.watch_standbys(settings),
-            self.publish_metrics(settings),
-        );
+    pub fn run(self: Arc<Service>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Some(settings) = self.settings() else { return };
+            // Each has a loop of its own, so that a store that hangs holds up no report.
+            tokio::join!(
+                self.follow(),
+                self.keep_schedule(settings),
+                self.keep_checking_key(),
+                self.watch_standbys(settings),
+                self.publish_metrics(settings),
+            );
+        })
     }
 
     /// Reads the catalog, keeps the retention in the metadata map current, and starts the verifications.

@@ -10,23 +10,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_cluster::health::actor;
 use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
-use alluvium_cluster::health::events::{self, Event};
+use alluvium_cluster::health::events::Event;
+use alluvium_cluster::health::{actor, events};
 use alluvium_logstore::archive::{Lineage, RecoveryObject, RecoveryPointRecord};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::findings;
 use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::Finding;
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use metrics::counter;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::health::Findings;
-pub use self::health::Readiness;
-pub use self::history_store::HistoryStore;
-pub use self::standbys::StandbyReport;
 use crate::Stores;
 use crate::catalog::{BackupStore, Listing, Retention, RetentionChange, Verification};
 use crate::copy::Progress;
@@ -39,6 +37,10 @@ use crate::scrub::{Scrubber, make_due, publish};
 use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
 use crate::verify::verify_objects;
 use crate::writer::BackupWriter;
+
+pub use self::health::Readiness;
+pub use self::history_store::HistoryStore;
+pub use self::standbys::StandbyReport;
 
 /// Between two looks at the log's note of its recovery point, while the log has commits that no backup has.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
@@ -351,11 +353,13 @@ impl Service {
     }
 
     /// Checks the objects that belong to no shard once a day, without end. A process without stores only waits.
-    pub async fn scrub_periodically(&self) {
-        match self.scrubber() {
-            Some(scrubber) => scrubber.run().await,
-            None => std::future::pending().await,
-        }
+    pub fn scrub_periodically(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match self.scrubber() {
+                Some(scrubber) => scrubber.run().await,
+                None => std::future::pending().await,
+            }
+        })
     }
 
     /// Checks and repairs these objects now, if `scrubs` or if damage of them lasts, and returns the findings. A process without stores

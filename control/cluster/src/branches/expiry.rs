@@ -14,6 +14,7 @@ use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_pageserver::cluster::branches::refuse_protected;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::branches::restore_points::cancel_point_expiries;
@@ -136,36 +137,38 @@ impl Storage {
     }
 
     /// Deletes branches and restore points when they expire, and purges deleted ones when the policy allows it, without end.
-    pub async fn keep_expiring(self: Arc<Self>) {
-        let mut next_purge = Instant::now();
-        let mut changes = ChangeSignal::new(WATCHED);
-        loop {
-            // After a failure, the round below reports it.
-            let times = self.expiry_times().await.unwrap_or_else(|_| vec![EXPIRED]);
-            // The earliest time only decides when the next round begins.
-            let first = times.into_iter().min_by_key(|time| time.trusting_clocks()).unwrap_or(WallTime::NEVER);
-            let is_due = async {
-                loop {
-                    tokio::time::sleep(EXPIRE_EVERY).await;
-                    if self.clock.alone().have_reached(first) || Instant::now() >= next_purge {
-                        break;
+    pub fn keep_expiring(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut next_purge = Instant::now();
+            let mut changes = ChangeSignal::new(WATCHED);
+            loop {
+                // After a failure, the round below reports it.
+                let times = self.expiry_times().await.unwrap_or_else(|_| vec![EXPIRED]);
+                // The earliest time only decides when the next round begins.
+                let first = times.into_iter().min_by_key(|time| time.trusting_clocks()).unwrap_or(WallTime::NEVER);
+                let is_due = async {
+                    loop {
+                        tokio::time::sleep(EXPIRE_EVERY).await;
+                        if self.clock.alone().have_reached(first) || Instant::now() >= next_purge {
+                            break;
+                        }
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    () = is_due => {}
+                    () = changes.changed(&*self.metadata) => tokio::time::sleep(EXPIRE_EVERY).await,
+                }
+                if let Err(error) = self.expire().await {
+                    tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
+                } else if Instant::now() >= next_purge {
+                    next_purge = Instant::now() + PURGE_EVERY;
+                    if let Err(error) = self.purge_due().await {
+                        tracing::warn!(%error, "cannot purge deleted branches and restore points; retrying");
                     }
                 }
-            };
-            tokio::select! {
-                biased;
-                () = is_due => {}
-                () = changes.changed(&*self.metadata) => tokio::time::sleep(EXPIRE_EVERY).await,
             }
-            if let Err(error) = self.expire().await {
-                tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
-            } else if Instant::now() >= next_purge {
-                next_purge = Instant::now() + PURGE_EVERY;
-                if let Err(error) = self.purge_due().await {
-                    tracing::warn!(%error, "cannot purge deleted branches and restore points; retrying");
-                }
-            }
-        }
+        })
     }
 
     /// The times at which branches and restore points expire.
