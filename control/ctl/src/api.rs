@@ -111,7 +111,7 @@ impl Http {
         body: String,
         timeout: Duration,
     ) -> Result<(StatusCode, Vec<u8>), CommandError> {
-        let url = self.url.join(path).context(&path)?;
+        let url = self.url.join(path).context(path)?;
         let mut request = self.client.request(method, url).body(body).timeout(timeout);
         if let Some(path) = &self.token_file {
             request = request.bearer_auth(tokens::read(path)?.trim());

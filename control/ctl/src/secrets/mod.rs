@@ -221,7 +221,7 @@ impl Files {
     }
 
     fn remove(&self, name: &str) -> Result<(), CommandError> {
-        std::fs::remove_file(self.directory.join(name)).context(&name)
+        std::fs::remove_file(self.directory.join(name)).context(name)
     }
 
     /// Takes over the files of a directory. Nothing changes unless all of them are known and can be used.
