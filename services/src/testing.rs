@@ -18,7 +18,10 @@ pub fn open_server(
     Ok(with_services(Server::open(store, temporary, clock)?, ServiceOptions::default()))
 }
 
-/// A server on an empty store in memory, with a clock that stands at zero.
-pub fn server(temporary: &Path) -> Arc<Server> {
-    Arc::new(with_services(alluvium_session::testing::open(temporary, Arc::new(|| 0)), ServiceOptions::default()))
+/// A server on a store, with a clock that stands at zero.
+pub fn server(store: Arc<dyn Store>, temporary: &Path) -> Arc<Server> {
+    Arc::new(with_services(
+        alluvium_session::testing::open(store, temporary, Arc::new(|| 0)),
+        ServiceOptions::default(),
+    ))
 }

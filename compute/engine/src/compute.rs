@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::catalog_history::CatalogDelta;
@@ -79,6 +79,10 @@ const LOOK_FOR_PAGES_EVERY: Duration = Duration::from_millis(100);
 const LOOK_FOR_LOG_EVERY: Duration = Duration::from_millis(2);
 /// Of so many such questions, one is logged.
 const SAY_EVERY: u32 = 50;
+/// If a test provokes read-ahead, one of so many requests for the page reads reports another round trip.
+const QUERIES_PER_PROVOKED_MISS: u64 = 3;
+/// The size of a batch if a test provokes read-ahead. Even a small table then needs several batches.
+const PROVOKED_BATCH_PAGES: usize = 5;
 /// How long `pg_stat_replication` waits for the log.
 const REPLICAS_WITHIN: Duration = Duration::from_secs(2);
 /// How long a primary that ends tries to tell the log so.
@@ -143,6 +147,7 @@ fn assemble_around(
         write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
+        page_read_queries: AtomicU64::new(0),
     };
     (Arc::new(engine), groups)
 }
@@ -460,7 +465,12 @@ impl ChangedKeys for Compute {
 
 impl Store for Compute {
     fn page_reads(&self) -> PageReads {
-        crate::cache::thread_reads()
+        let mut reads = crate::cache::thread_reads();
+        if self.engine.config.test_aids.provokes_read_ahead {
+            reads.round_trips +=
+                self.engine.page_read_queries.fetch_add(1, Ordering::Relaxed) / QUERIES_PER_PROVOKED_MISS;
+        }
+        reads
     }
 
     fn cache_pages(&self) -> Option<usize> {
@@ -468,7 +478,11 @@ impl Store for Compute {
     }
 
     fn batch_pages(&self) -> usize {
-        self.engine.cache.batch_pages()
+        if self.engine.config.test_aids.provokes_read_ahead {
+            PROVOKED_BATCH_PAGES
+        } else {
+            self.engine.cache.batch_pages()
+        }
     }
 
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
@@ -529,7 +543,9 @@ impl Store for Compute {
         let writes = TreeWrites::from([(Box::from(key), Write::Put(value))]);
         let trees = vec![CommitTree::new(Writes::of_memory(tree, writes))];
         let commit = Commit { trees, ..Commit::default() };
-        self.engine.sequencer.commit(&commit)?.ok_or_else(|| crate::cache::CacheError::NoRoom.into())
+        let lsn = self.engine.sequencer.commit(&commit)?.ok_or(crate::cache::CacheError::NoRoom)?;
+        self.engine.wait_for_log_in_tests(lsn)?;
+        Ok(lsn)
     }
 
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {

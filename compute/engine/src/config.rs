@@ -41,6 +41,19 @@ pub struct ComputeConfig {
     pub tiers: TierConfig,
     /// Whether the process's gauges and totals are those of this compute.
     pub publishes_metrics: bool,
+    /// Behaviour that only tests ask for.
+    pub test_aids: TestAids,
+}
+
+/// Settings for tests that run SQL without a connection. A server leaves all of them off.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TestAids {
+    /// Whether a commit returns only when it is durable, so that other sessions see it at once. In a server, the connection waits
+    /// for that before it answers its client.
+    pub commits_wait_for_log: bool,
+    /// Whether the compute reports round trips that did not happen, and asks for very small batches of pages. Operators then run both
+    /// with and without read-ahead, although the small tables of a test never leave memory.
+    pub provokes_read_ahead: bool,
 }
 
 impl ComputeConfig {
@@ -61,6 +74,7 @@ impl ComputeConfig {
             clock: WallClock::default(),
             tiers: TierConfig::default(),
             publishes_metrics: true,
+            test_aids: TestAids::default(),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_base::store::Interrupt;
+use alluvium_base::supervision::shielded;
 use alluvium_storage::Lsn;
 use alluvium_storage::page::pending_frees::PendingFree;
 use tokio::runtime::Handle;
@@ -50,6 +51,8 @@ pub(crate) struct Engine {
     pub(crate) temporary: TemporaryStore,
     pub(crate) reclaim: Arc<ReclaimQueue>,
     pub(crate) next_owner: AtomicU64,
+    /// The number of requests for the page reads. They are counted only if a test provokes read-ahead.
+    pub(crate) page_read_queries: AtomicU64,
 }
 
 impl Engine {
@@ -69,6 +72,17 @@ impl Engine {
         self.hurry(lsn);
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         block_on(&self.runtime, self.shipper.wait_durable(lsn))?
+    }
+
+    /// Waits until the commit at `lsn` is durable, if a test has [asked for that](crate::TestAids::commits_wait_for_log).
+    #[inline]
+    pub(crate) fn wait_for_log_in_tests(&self, lsn: Lsn) -> Result<()> {
+        if !self.config.test_aids.commits_wait_for_log {
+            return Ok(());
+        }
+        // The commit has been applied, so a cancel must not make it look as if it had failed.
+        let _shielded = shielded();
+        self.block_durable(lsn)
     }
 
     /// Waits from synchronous code until new snapshots show the commit at `lsn`, on which the caller depends.

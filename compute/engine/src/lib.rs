@@ -62,7 +62,7 @@ mod transaction;
 pub use backpressure::BackpressureConfig;
 pub use cache::tiers::{MemoryScale, TierConfig};
 pub use compute::{Compute, StartError};
-pub use config::{ComputeConfig, SpillBound};
+pub use config::{ComputeConfig, SpillBound, TestAids};
 pub use log::check::check_log;
 pub use log::contact::Doubt;
 pub use pages::owners::Ownership;

@@ -237,17 +237,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
     use alluvium_session::{ConnectionRequest, Server};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_release_goes_on_when_the_socket_is_full_and_keeps_the_order() {
         let (mut client, served) = tokio::io::duplex(4);
         let temporary = tempfile::tempdir().expect("a temporary directory");
-        let server = Server::open(Arc::new(MemoryStore::default()), temporary.path().to_owned(), Arc::new(|| 0));
+        let server = Server::open(empty_store(), temporary.path().to_owned(), Arc::new(|| 0));
         let request =
             ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
         let session = Arc::new(server.expect("an empty store opens")).connect(request).expect("postgres may connect");

@@ -1,6 +1,6 @@
 //! Definitions shared by the SQL crates and compute: errors, interrupts, the limits of stack and memory, and the storage interface.
 //!
-//! SQL reads and writes only through [`store`]. Compute implements it, and so does [`testing`], in memory.
+//! SQL reads and writes only through [`store`]. The compute engine is its only implementation.
 //! This crate has no SQL types, syntax or catalog, so a change to those does not rebuild compute.
 //!
 //! # Invariants

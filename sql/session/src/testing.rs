@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::testing::MemoryStore;
+use alluvium_base::store::Store;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};
@@ -30,14 +30,14 @@ impl RowSink for Lines {
     }
 }
 
-/// A server on an empty store in memory, with a clock that stands at zero.
-pub fn server(temporary: &Path) -> Arc<Server> {
-    Arc::new(open(temporary, Arc::new(|| 0)))
+/// A server on a store, with a clock that stands at zero.
+pub fn server(store: Arc<dyn Store>, temporary: &Path) -> Arc<Server> {
+    Arc::new(open(store, temporary, Arc::new(|| 0)))
 }
 
-/// A server on an empty store in memory, to which the caller can add services.
-pub fn open(temporary: &Path, clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Server {
-    Server::open(Arc::new(MemoryStore::default()), temporary.to_owned(), clock).expect("an empty store opens")
+/// A server on a store, to which the caller can add services.
+pub fn open(store: Arc<dyn Store>, temporary: &Path, clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Server {
+    Server::open(store, temporary.to_owned(), clock).expect("the store opens")
 }
 
 /// A session of the role `postgres` in the database `postgres`.

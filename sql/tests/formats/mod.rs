@@ -5,18 +5,21 @@
 //! When this test fails, a format has changed: databases that exist might not be read any more. `BLESS=1` writes the file if it
 //! is missing; it never replaces one.
 
+mod dump;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
-use alluvium_storage::{PageNo, TreeId};
 use bytes::Bytes;
+
+use self::dump::{Dump, Row};
 
 /// Of the password `pencil` with the salt of RFC 7677's example; an independent implementation gave it.
 const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\
@@ -68,9 +71,9 @@ fn script() -> Vec<String> {
     script
 }
 
-fn open(store: &MemoryStore) -> Arc<Server> {
+fn open(store: &Arc<dyn Store>) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
-    Arc::new(open_server(Arc::new(store.clone()), directory, Arc::new(|| 0)).expect("the catalog opens"))
+    Arc::new(open_server(store.clone(), directory, Arc::new(|| 0)).expect("the catalog opens"))
 }
 
 fn query(session: &mut Session, text: &str) -> Vec<String> {
@@ -90,42 +93,6 @@ fn try_query(session: &mut Session, text: &str) -> Result<Vec<String>> {
     run().map(|()| lines.0)
 }
 
-/// All trees of a store: tree number, key and value on a line, hexadecimal.
-fn dump(store: &MemoryStore) -> String {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let mut text = String::new();
-    for tree in (0..1000).map(|number| TreeId(PageNo(number))) {
-        for (key, value) in store.rows(tree) {
-            text.push_str(&format!("{} {} {}\n", tree.0.0, hex(&key), hex(&value)));
-        }
-    }
-    text
-}
-
-/// One row of a dump.
-type Row = (TreeId, Vec<u8>, Vec<u8>);
-
-fn rows(dump: &str) -> Vec<Row> {
-    let bytes = |text: &str| -> Vec<u8> {
-        let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal");
-        (0..text.len()).step_by(2).map(byte).collect()
-    };
-    let row = |line: &str| {
-        let mut fields = line.split(' ');
-        let mut field = || fields.next().expect("three fields");
-        (TreeId(PageNo(field().parse().expect("a number"))), bytes(field()), bytes(field()))
-    };
-    dump.lines().map(row).collect()
-}
-
-fn store_of(rows: &[Row]) -> MemoryStore {
-    let store = MemoryStore::new();
-    for (tree, key, value) in rows {
-        store.put_immediate(*tree, key, Bytes::copy_from_slice(value)).expect("memory takes it");
-    }
-    store
-}
-
 fn stored(name: &str) -> String {
     let path = path(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
@@ -136,30 +103,32 @@ fn path(name: &str) -> PathBuf {
 }
 
 /// The newest golden file, which is what is written today.
-fn golden(written: &str) -> String {
+fn golden(written: &Dump) -> Dump {
     if std::env::var_os("BLESS").is_some() && !path(NEWEST).exists() {
-        std::fs::write(path(NEWEST), written).expect("the file can be written");
+        std::fs::write(path(NEWEST), written.to_text()).expect("the file can be written");
     }
     let stored = stored(NEWEST);
+    let golden = Dump::parse(&stored);
+    let written = written.with_trees(&golden.trees()).to_text();
     for (line, (written, stored)) in written.lines().zip(stored.lines()).enumerate() {
         let same = written.bytes().zip(stored.bytes()).take_while(|(written, stored)| written == stored).count();
         assert!(written == stored, "{NEWEST}: line {} differs from byte {same} on", line + 1);
     }
     assert_eq!(written.len(), stored.len(), "{NEWEST} is as long as what is written");
-    stored
+    golden
 }
 
 #[test]
 fn a_database_of_every_type_and_object() {
-    let store = MemoryStore::new();
+    let store = empty_store();
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
-    read(NEWEST, &rows(&golden(&dump(&store))), &mut session);
+    read(NEWEST, &golden(&Dump::of(&*store)), &mut session);
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.
-fn read(name: &str, rows: &[Row], session: &mut Session) {
-    let server = open(&store_of(rows));
+fn read(name: &str, golden: &Dump, session: &mut Session) {
+    let server = open(&golden.restore());
     let mut reader = connect(&server);
     for question in [
         "TABLE types",
@@ -183,21 +152,26 @@ fn read(name: &str, rows: &[Row], session: &mut Session) {
 
 #[test]
 fn catalog_rows_that_are_cut_or_newer_are_refused() {
-    let store = MemoryStore::new();
+    let store = empty_store();
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
-    let catalog_tree = store.catalog_tree();
-    let rows = rows(&golden(&dump(&store)));
+    let golden = golden(&Dump::of(&*store));
+    let catalog_tree = golden.catalog_tree();
+    let rows = golden.rows;
+    let scratch = empty_store();
     let load = |changed: usize, value: &[u8]| -> Result<Arc<Catalog>> {
-        let store = MemoryStore::new();
-        let (tree, key, _) = &rows[changed];
-        store.put_immediate(*tree, key, Bytes::copy_from_slice(value)).expect("memory takes it");
-        let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        // The transaction never commits, so each load finds only its own row.
+        let transaction = scratch.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
+        let writer = transaction.begin_statement()?;
+        writer
+            .put(scratch.catalog_tree(), &rows[changed].key, Bytes::copy_from_slice(value))
+            .expect("the row is written");
+        writer.finish();
         let statement = transaction.begin_statement()?;
-        Catalog::load(&statement, &store, POSTGRES_DATABASE_OID)
+        Catalog::load(&statement, &*scratch, POSTGRES_DATABASE_OID)
     };
     let mut refused = 0;
-    for (number, (tree, key, value)) in rows.iter().enumerate() {
+    for (number, Row { tree, key, value }) in rows.iter().enumerate() {
         // Rows of another database are not looked at.
         let database = || u32::from_be_bytes(key[1..5].try_into().expect("four bytes"));
         if *tree != catalog_tree || ![0, POSTGRES_DATABASE_OID].contains(&database()) {
@@ -213,20 +187,20 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
         refused += 1;
     }
     assert!(refused > 15, "{refused} catalog rows were tried");
-    drop(CatalogManager::open(Arc::new(store)).expect("the store itself is sound"));
+    drop(CatalogManager::open(store).expect("the store itself is sound"));
 }
 
 #[test]
 fn an_older_catalog_is_refused_untouched() {
-    let (mut rows, catalog_tree) = (rows(&stored(NEWEST)), MemoryStore::new().catalog_tree());
-    rows.iter_mut().filter(|(tree, ..)| *tree == catalog_tree).for_each(|(.., value)| value[0] -= 1);
-    let store = store_of(&rows);
-    let before = dump(&store);
+    let mut older = Dump::parse(&stored(NEWEST));
+    let catalog_tree = older.catalog_tree();
+    older.rows.iter_mut().filter(|row| row.tree == catalog_tree).for_each(|row| row.value[0] -= 1);
+    let store = older.restore();
+    let before = store.durable_lsn();
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(directory.path().join("foreign"), "").expect("a file");
-    let error =
-        open_server(Arc::new(store.clone()), directory.path().to_owned(), Arc::new(|| 0)).err().expect("refused");
+    let error = open_server(store.clone(), directory.path().to_owned(), Arc::new(|| 0)).err().expect("refused");
     assert!(error.to_string().contains("dump it"), "{error}");
-    assert!(before == dump(&store), "the store has changed");
+    assert_eq!(before, store.durable_lsn(), "the store has changed");
     assert!(directory.path().join("foreign").exists(), "the spill directory was emptied");
 }

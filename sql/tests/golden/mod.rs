@@ -1,6 +1,6 @@
 //! Golden scripts: SQL from text to rows. What is expected is what PostgreSQL 15 answers.
 //!
-//! `tests/sql/query_forms` runs them on the real server. Here they run on the in-memory engine with a `work_mem` of 100 bytes, which sends
+//! `tests/sql/query_forms` runs them on the real server. Here they run on a store in memory with a `work_mem` of 100 bytes, which sends
 //! every sort and every kept result through temporary files. A session cannot set so small a value.
 //!
 //! A script is a list of blocks with an empty line between them: a statement, `----`, and its answer. Rows are
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, Transaction, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{ExecContext, Execution, Prepared};
@@ -46,7 +46,7 @@ struct Open {
 
 impl Client {
     fn new() -> Self {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let store = empty_store();
         let manager = CatalogManager::open(Arc::clone(&store)).expect("an empty store opens");
         Self { store, manager, row_ids: Arc::default(), transaction: None }
     }

@@ -1,12 +1,12 @@
-//! SQL text in, rows out: parser, binder, planner and executor over the in-memory engine.
+//! SQL text in, rows out: parser, binder, planner and executor over a store in memory.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{ExecContext, Execution, Prepared};
@@ -29,7 +29,7 @@ pub struct Engine {
 
 impl Engine {
     pub fn new() -> Self {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let store = empty_store();
         let manager = CatalogManager::open(Arc::clone(&store)).unwrap();
         let eval = Arc::new(EvalContext::detached());
         Self { store, manager, row_ids: Arc::default(), eval, search_path: vec!["public".to_owned()] }

@@ -1,12 +1,12 @@
-//! A catalog made by DDL statements on the in-memory engine, and planning over it.
+//! A catalog made by DDL statements on a store in memory, and planning over it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Interrupt, Store, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
+use alluvium_base::store::{Interrupt, TransactionOptions};
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects};
+use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
 use alluvium_planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain, plan};
 use alluvium_syntax::ast::Statement;
@@ -25,7 +25,7 @@ pub struct Database {
 impl Database {
     /// Runs DDL statements, one on each line; `rows` says how large tables are.
     pub fn new(statements: &str, rows: &[(&str, f64)]) -> Self {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let store = empty_store();
         let manager = CatalogManager::open(Arc::clone(&store)).unwrap();
         for statement in parse(statements).unwrap() {
             let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();

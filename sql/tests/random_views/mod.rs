@@ -4,6 +4,7 @@
 mod generator;
 
 use alluvium_base::error::Result;
+use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
@@ -44,7 +45,7 @@ fn random_views_keep_their_rows() {
     let mut with_rows = 0;
     for seed in 0..12 {
         let (mut random, temporary) = (Random(seed), tempfile::tempdir().expect("a temporary directory"));
-        let session = &mut connect(&server(temporary.path()));
+        let session = &mut connect(&server(empty_store(), temporary.path()));
         run(session, SETUP).expect("the setup is valid");
         let mut views = Vec::new();
         while views.len() < 12 {

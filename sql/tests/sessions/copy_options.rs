@@ -1,6 +1,7 @@
 //! COPY FROM with ON_ERROR and DEFAULT. The answers are those of PostgreSQL 18.
 
 use alluvium_base::error::Result;
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::server;
 use alluvium_session::Session;
 use alluvium_session::testing::connect;
@@ -30,7 +31,7 @@ fn copy(session: &mut Session, table: &str, options: &str, data: &str) -> Vec<St
 
 fn with_tables(tables: &str, test: impl FnOnce(&mut Session)) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     let created = answer(&mut session, tables);
     assert!(!created.contains("ERROR"), "{created}");
     test(&mut session);

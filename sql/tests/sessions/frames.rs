@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::store::InterruptReason;
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::open_server;
 use alluvium_session::{Session, SessionContext};
 use parking_lot::Mutex;
@@ -105,7 +105,7 @@ impl Bed {
         let injection = Arc::new(Mutex::new((Injection::Never, Weak::new())));
         let shared = Arc::clone(&injection);
         let clock = Arc::new(move || read_clock(&shared));
-        let server = open_server(Arc::new(MemoryStore::default()), temporary.path().to_owned(), clock);
+        let server = open_server(empty_store(), temporary.path().to_owned(), clock);
         let server = Arc::new(server.expect("an empty store opens"));
         let mut session = connect(&server);
         assert_eq!(answer(&mut session, SCHEMA), "SET");

@@ -1,5 +1,6 @@
 //! Access paths: each query has the expected plan, and the same answer as with a sequential scan and a sort.
 
+use alluvium_compute::testing::empty_store;
 use alluvium_session::Session;
 
 use super::{answer, connect, server};
@@ -20,7 +21,7 @@ pub(super) fn run(session: &mut Session, statement: &str) -> String {
 /// Each case is a query and texts that its plan has, or after `!` has not.
 pub(super) fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     for statement in setup.iter().chain(&["analyze", "set enable_seqscan = off"]) {
         run(&mut session, statement);
     }
@@ -247,7 +248,7 @@ fn batches_of_lookups_keep_the_order_of_the_index() {
 #[test]
 fn a_bound_on_a_rank_limits_the_input_of_its_window() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     run(&mut session, TABLE);
     for (calls, key, is_limited) in [
         ("row_number() over w, lag(b) over w", "id", true),
@@ -277,7 +278,7 @@ fn a_bound_on_a_rank_limits_the_input_of_its_window() {
 #[test]
 fn any_of_an_array_column_is_estimated_by_its_elements_unless_rows_are_hidden() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     run(&mut session, "create table t as select g, array[g % 2, 10 + g % 20] tags from generate_series(1, 1000) g");
     run(&mut session, "create view v with (security_barrier) as select * from t where g > 500");
     run(&mut session, "analyze");
@@ -383,7 +384,7 @@ fn a_window_of_one_partition_ends_at_its_run_condition() {
     );
 
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     run(&mut session, &format!("{TABLE}; {index}; analyze"));
     let plan = run(&mut session, &format!("explain (analyze, costs off) {}", query(dense, "order by a", "r < 3")));
     // Two groups of 80 rows, and the first row of the third.
@@ -408,7 +409,7 @@ fn a_range_of_ctid_reads_only_its_part_of_the_table() {
         check(&[&table], &cases);
 
         let temporary = tempfile::tempdir().expect("a temporary directory");
-        let mut session = connect(&server(temporary.path()));
+        let mut session = connect(&server(empty_store(), temporary.path()));
         run(&mut session, &table);
         for (range, is_exact) in [("'(1,0)' and '(9,0)'", true), ("'(0,100)' and '(0,400)'", is_number)] {
             let plan = run(&mut session, &format!("explain analyze select i from c where ctid between {range}"));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_compute::testing::empty_store;
 use alluvium_jobs::{JobRun, MAX_RUNS, MAX_RUNS_OF_ROLE, Scheduler, job_statuses};
 use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::Session;
@@ -23,7 +24,8 @@ impl Bed {
     fn new(command: &str) -> Bed {
         let now_us = Arc::new(AtomicI64::new(0));
         let clock = now_us.clone();
-        let server = testing::open(&std::env::temp_dir(), Arc::new(move || clock.load(Ordering::Relaxed)));
+        let server =
+            testing::open(empty_store(), &std::env::temp_dir(), Arc::new(move || clock.load(Ordering::Relaxed)));
         let server = Arc::new(with_services(server, ServiceOptions::default()));
         let mut bed = Bed { now_us, session: connect(&server), scheduler: Scheduler::new(server) };
         bed.run(

@@ -1,5 +1,7 @@
 //! The limits of SQL in `docs/reference/limits.md`: a statement far beyond each gets the error that the page gives for it.
 
+use alluvium_compute::testing::empty_store;
+
 use super::{answer, connect, server};
 
 /// `count` copies of `item` with commas between them, in each of which `#` is its number.
@@ -90,7 +92,7 @@ fn cases() -> Vec<(&'static str, String)> {
 fn statements_beyond_a_limit_get_the_documented_error() {
     let page = include_str!("../../../docs/reference/limits.md");
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     let schema = format!(
         "create extension ltree; create extension vector; create table wide ({});
         create table keyed (k text primary key, v text unique)",
@@ -111,7 +113,7 @@ fn statements_beyond_a_limit_get_the_documented_error() {
 #[test]
 fn a_long_message_is_cut() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let found = answer(&mut connect(&server(temporary.path())), "select repeat('é', 5 << 20)::int");
+    let found = answer(&mut connect(&server(empty_store(), temporary.path())), "select repeat('é', 5 << 20)::int");
     assert!(found.contains("22P02") && found.contains("é...") && found.len() < (1 << 20) + 100, "{found:.100}");
 }
 
@@ -120,7 +122,9 @@ fn a_long_application_name_is_cut() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let statement = "select length(set_config('application_name', repeat('é', 630), false))";
     assert_eq!(
-        answer(&mut connect(&server(temporary.path())), statement).lines().find(|line| line.starts_with('3')),
+        answer(&mut connect(&server(empty_store(), temporary.path())), statement)
+            .lines()
+            .find(|line| line.starts_with('3')),
         Some("31")
     );
 }

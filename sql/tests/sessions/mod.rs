@@ -1,4 +1,4 @@
-//! Tests in sessions over the in-memory engine: what only a session does (foreign keys' actions, notices, settings, utility statements).
+//! Tests in sessions over a store in memory: what only a session does (foreign keys' actions, notices, settings, utility statements).
 //!
 //! `tests/sql/query_forms` runs the scripts of this folder on the real server. What they expect is what PostgreSQL 15 answers, notices
 //! included; in `newer/`, what PostgreSQL 18 answers.
@@ -23,6 +23,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use alluvium_base::error::{ErrorFields, Result};
+use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
@@ -115,7 +116,7 @@ fn meet(first: &str, second: &str, end: &str) -> (bool, String) {
 /// The same on other tables.
 fn meet_after(tables: &str, first: &str, second: &str, end: &str) -> (bool, String) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let server = server(temporary.path());
+    let server = server(empty_store(), temporary.path());
     let mut one = connect(&server);
     for setup in [tables, "begin", first] {
         let answer = answer(&mut one, setup);

@@ -1,12 +1,14 @@
 //! The `enable_*` settings of operators: each changes the plan of a prepared statement, and not its answer.
 
+use alluvium_compute::testing::empty_store;
+
 use super::index_scans::{TABLE, run};
 use super::{connect, server};
 
 /// Each case is the settings that are turned off, a query, and a text that its plan gains by that, or after `!` loses.
 fn check(cases: &[(&str, &str, &str)]) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     run(&mut session, TABLE);
     run(&mut session, "create table u as select * from t where id <= 60; create index on t (b); analyze");
     for (settings, query, part) in cases {

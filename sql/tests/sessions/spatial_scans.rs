@@ -1,5 +1,7 @@
 //! Searches of GiST and SP-GiST on shapes: each uses its index, and answers as a scan of the table does.
 
+use alluvium_compute::testing::empty_store;
+
 use super::index_scans::{check, run};
 use super::{answer, connect, meet_after, server};
 
@@ -137,7 +139,7 @@ fn the_neighbours_of_partitions_are_merged() {
 #[test]
 fn a_search_reads_few_entries() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     run(&mut session, "create table t as select point(n % 70, n / 70) p from generate_series(0, 4899) n");
     run(&mut session, "create index on t using gist (p); analyze t; create sequence tests");
     // The function counts the rows that are fetched. It claims to be stable, which keeps it in the scan.

@@ -1,5 +1,6 @@
 //! Searches of system views find the same rows as scans.
 
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 
@@ -32,7 +33,7 @@ const SCHEMA: &[&str] = &[
 #[test]
 fn every_key_of_a_system_view_finds_its_rows() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     for statement in SCHEMA {
         let answer = answer(&mut session, statement);
         assert!(!answer.contains("ERROR"), "{statement}: {answer}");

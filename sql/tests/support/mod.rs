@@ -1,4 +1,4 @@
-//! Which SQL is supported: every statement of `support/statements.sql` is run in a session over the in-memory engine, and
+//! Which SQL is supported: every statement of `support/statements.sql` is run in a session over a store in memory, and
 //! `docs/reference/sql.md` says how it ended. A difference between the two is a failure, so the page cannot promise what does not
 //! run. `BLESS=1 cargo test -p alluvium-sql support::` writes the page anew.
 
@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
@@ -157,7 +158,7 @@ fn is_refusal(error: &SqlError) -> bool {
 #[test]
 fn every_command_of_postgres_runs_or_is_refused_by_name() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(&server(temporary.path()));
+    let mut session = connect(&server(empty_store(), temporary.path()));
     let mut setup = true;
     let mut failures = String::new();
     for line in include_str!("commands.sql").lines() {
@@ -183,7 +184,7 @@ fn every_command_of_postgres_runs_or_is_refused_by_name() {
 #[test]
 fn the_page_tells_what_runs() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let page = render(&mut connect(&server(temporary.path())));
+    let page = render(&mut connect(&server(empty_store(), temporary.path())));
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/sql.md");
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, page).expect("the page can be written");

@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[cfg(feature = "columnar")]
 pub use self::parquet::{parquet, parquet_form};
 use alluvium_base::error::Result;
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::open_server;
 use alluvium_session::Server;
 pub use change::{change, change_form};
@@ -80,6 +80,6 @@ fn accepted<T>(result: Result<T>) -> Option<T> {
 
 /// An empty database in memory.
 fn server(temporary: &Path) -> Arc<Server> {
-    let server = open_server(Arc::new(MemoryStore::default()), temporary.to_owned(), Arc::new(|| 0));
+    let server = open_server(empty_store(), temporary.to_owned(), Arc::new(|| 0));
     Arc::new(server.expect("an empty store opens"))
 }

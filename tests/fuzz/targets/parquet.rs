@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use alluvium_base::testing::MemoryStore;
 use alluvium_columnar::{Columnar, Limits};
+use alluvium_compute::testing::empty_store;
 use alluvium_services::testing::open_server;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 
@@ -32,7 +32,7 @@ pub fn parquet(input: &[u8]) -> bool {
 
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let directory = temporary.path().to_owned();
-    let server = open_server(Arc::new(MemoryStore::default()), directory.clone(), Arc::new(|| 0));
+    let server = open_server(empty_store(), directory.clone(), Arc::new(|| 0));
     let server = server.expect("an empty store opens");
     let operator_memory = server.operator_memory.clone();
     let limits = Limits { memory_bytes: 64 << 20, disk_bytes: 64 << 20, directory, operator_memory };

@@ -107,7 +107,9 @@ impl Request {
         let database = u32::try_from(reader.number()?).map_err(|_| damaged())?;
         let (catalog, context) = open(Snapshot { database, lsn: Lsn(reader.number()?) })?;
         reader.catalog = Some(catalog);
-        let mut end = || Ok(if reader.flag()? { Some(Bytes::copy_from_slice(reader.bytes()?)) } else { None });
+        let mut end = || -> Result<Option<Bytes>> {
+            Ok(if reader.flag()? { Some(Bytes::copy_from_slice(reader.bytes()?)) } else { None })
+        };
         let (lower, upper): (Option<Bytes>, Option<Bytes>) = (end()?, end()?);
         let range = (lower.map_or(Bound::Unbounded, Bound::Included), upper.map_or(Bound::Unbounded, Bound::Excluded));
         let wanted = reader.list(Reader::size)?.into_iter().collect();

@@ -1,7 +1,7 @@
 //! Queries over several computes, which are servers on one store in memory.
 
-use alluvium_base::store::Interrupt;
-use alluvium_base::testing::MemoryStore;
+use alluvium_base::store::{Interrupt, Store};
+use alluvium_compute::testing::empty_store;
 use alluvium_session::Server;
 use futures::{StreamExt, stream};
 
@@ -57,7 +57,7 @@ impl Peers for Others {
     }
 }
 
-fn server(store: &Arc<MemoryStore>, directory: &std::path::Path, others: &[(&Arc<Server>, Does)]) -> Arc<Server> {
+fn server(store: &Arc<dyn Store>, directory: &std::path::Path, others: &[(&Arc<Server>, Does)]) -> Arc<Server> {
     let others = others.iter().map(|(server, does)| {
         let other = Other { server: Arc::clone(server), does: *does };
         Arc::new(other) as Arc<dyn Peer>
@@ -68,7 +68,7 @@ fn server(store: &Arc<MemoryStore>, directory: &std::path::Path, others: &[(&Arc
 #[test]
 fn several_computes_answer_as_one_whatever_becomes_of_them() {
     let directory = tempfile::tempdir().expect("a directory");
-    let store = Arc::new(MemoryStore::default());
+    let store = empty_store();
     let (second, third) = (server(&store, directory.path(), &[]), server(&store, directory.path(), &[]));
     let mut session = connect(&second);
     run(&mut session, TABLES);
@@ -119,7 +119,7 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
 #[test]
 fn enums_uuids_and_paths_are_sent_to_other_computes() {
     let directory = tempfile::tempdir().expect("a directory");
-    let store = Arc::new(MemoryStore::default());
+    let store = empty_store();
     let second = server(&store, directory.path(), &[]);
     let query = "SELECT m, j ->> 'os', count(DISTINCT u), sum(n) FROM e WHERE m > 'sad' AND u < 'c0000000000000000000000000000000' GROUP BY 1, 2";
     let session = &mut connect(&second);
@@ -135,7 +135,7 @@ fn enums_uuids_and_paths_are_sent_to_other_computes() {
 #[test]
 fn damaged_requests_are_refused() {
     let directory = tempfile::tempdir().expect("a directory");
-    let store = Arc::new(MemoryStore::default());
+    let store = empty_store();
     let server = server(&store, directory.path(), &[]);
     let mut request = Vec::new();
     for bytes in [&b""[..], b"1", &[0; 8], &[255; 64]] {
@@ -151,7 +151,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
     use alluvium_types::functions::EvalContext;
 
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
+    let server = server_with(&empty_store(), directory.path(), (MUCH, MUCH), None);
     // The OFFSET keeps a body from being inlined.
     for statement in [
         "CREATE TABLE t (n int, kind text)",

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Store};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
+use alluvium_compute::testing::{MemoryLog, store_on};
 use alluvium_ddl::{gather_statistics, store_statistics};
 use alluvium_session::testing::{connect, query};
 use alluvium_session::{ConnectionRequest, Server, Session};
@@ -17,7 +17,8 @@ const TABLE: &str =
     "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT n, n FROM generate_series(1, 500) n";
 
 struct World {
-    store: MemoryStore,
+    log: Arc<MemoryLog>,
+    store: Arc<dyn Store>,
     seconds: Arc<AtomicI64>,
     server: Arc<Server>,
     analyzer: AutoAnalyzer,
@@ -26,19 +27,19 @@ struct World {
 
 impl World {
     fn new(setup: &str) -> Self {
-        let mut world = Self::on(MemoryStore::default());
+        let mut world = Self::on(Arc::default());
         world.run(setup);
         world
     }
 
-    fn on(store: MemoryStore) -> Self {
-        store.forget_written_rows();
+    fn on(log: Arc<MemoryLog>) -> Self {
+        let store = store_on(log.clone());
         let seconds = Arc::new(AtomicI64::new(0));
         let read = seconds.clone();
         let clock = Arc::new(move || read.load(Ordering::Relaxed) * 1_000_000);
-        let server = Server::open(Arc::new(store.clone()), std::env::temp_dir(), clock).unwrap();
+        let server = Server::open(store.clone(), std::env::temp_dir(), clock).unwrap();
         let server = Arc::new(server.with_service(MaintenanceService::default()));
-        Self { store, seconds, analyzer: AutoAnalyzer::new(server.clone()), session: connect(&server), server }
+        Self { log, store, seconds, analyzer: AutoAnalyzer::new(server.clone()), session: connect(&server), server }
     }
 
     fn run(&mut self, text: &str) -> String {
@@ -145,7 +146,7 @@ fn changes_before_a_restart_are_found() {
         let mut session = connect(&before.server);
         query(&mut session, "ANALYZE t");
         query(&mut session, change);
-        assert_eq!(World::on(before.store.clone()).pass(3), [1 + stored, 0, 0], "{change}");
+        assert_eq!(World::on(before.log.clone()).pass(3), [1 + stored, 0, 0], "{change}");
     }
 }
 
@@ -318,7 +319,7 @@ fn a_replica_decodes_only_what_has_changed() {
     world.pass(1);
     let (mut after, transaction) =
         (Catalog::clone(&before), world.store.begin(Default::default(), Default::default()).unwrap());
-    after.catch_up(&transaction.begin_query().unwrap(), &world.store).unwrap();
+    after.catch_up(&transaction.begin_query().unwrap(), &*world.store).unwrap();
     assert!(table(&after, "t").unwrap().statistics.is_some() && table(&after, "gone").is_none());
     assert!(Arc::ptr_eq(table(&before, "kept").unwrap(), table(&after, "kept").unwrap()));
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::interrupt::Interrupt;
+use alluvium_compute::testing::empty_store;
 use alluvium_decoding::protocol::{Column, Message, OldRow, Relation, ReplicaIdentity, Value};
 use alluvium_session::Session;
 use alluvium_session::testing::{self, query};
@@ -30,8 +31,9 @@ impl World {
     /// The same after further statements.
     fn after(statements: &str) -> Self {
         let temporary = tempfile::tempdir().unwrap();
-        let server =
-            Arc::new(testing::open(temporary.path(), Arc::new(|| 0)).with_service(ReplicationService::default()));
+        let server = Arc::new(
+            testing::open(empty_store(), temporary.path(), Arc::new(|| 0)).with_service(ReplicationService::default()),
+        );
         let mut client = testing::connect(&server);
         query(&mut client, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int)");
         query(&mut client, &create("s"));

@@ -162,6 +162,7 @@ pub(crate) fn progress_of(server: &Server, subscription: Oid, mode: StatementMod
 
 #[cfg(test)]
 mod tests {
+    use alluvium_compute::testing::empty_store;
     use alluvium_session::testing;
 
     use super::*;
@@ -169,7 +170,7 @@ mod tests {
     #[test]
     fn rows_are_read_back_and_damage_is_refused() -> Result<()> {
         let temporary = tempfile::tempdir().expect("a directory");
-        let mut session = testing::connect(&testing::server(temporary.path()));
+        let mut session = testing::connect(&testing::server(empty_store(), temporary.path()));
         let runner = session.runner()?;
         let read = |subscription| with_progress(runner, subscription, |rows| rows.read());
         let origin = OriginProgress { system: u64::MAX, lsn: Lsn(2), last_commit: Lsn(1) };

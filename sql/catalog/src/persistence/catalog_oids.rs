@@ -258,13 +258,13 @@ impl TakenOids {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
 
     use super::*;
     use crate::FIRST_USER_OID;
 
     /// Takes an OID of a store whose catalog tree also has the counters.
-    fn take_from(oids: &CatalogOids, store: &MemoryStore, taken: &mut TakenOids, usage: OidUse) -> Result<Oid> {
+    fn take_from(oids: &CatalogOids, store: &dyn Store, taken: &mut TakenOids, usage: OidUse) -> Result<Oid> {
         let temporary = &TemporaryRegistry::default();
         let request = Request { store, counters: store.catalog_tree(), temporary, usage, is_superuser: false };
         oids.take(&request, taken, taken.count())
@@ -272,10 +272,10 @@ mod tests {
 
     #[test]
     fn only_what_a_rollback_has_undone_is_taken_again() {
-        let store = MemoryStore::default();
-        let stored = (&store as &dyn Store, store.catalog_tree());
+        let store = empty_store();
+        let stored = (&*store, store.catalog_tree());
         let oids = CatalogOids::default();
-        let take = |taken: &mut TakenOids| take_from(&oids, &store, taken, OidUse::Ordinary).unwrap();
+        let take = |taken: &mut TakenOids| take_from(&oids, &*store, taken, OidUse::Ordinary).unwrap();
         let mut taken = TakenOids::default();
         assert_eq!(take(&mut taken), FIRST_USER_OID);
         taken.keep();
@@ -287,12 +287,12 @@ mod tests {
         taken.rollback_to(0);
         assert_eq!(oids.remaining(), Some(u64::from(CYCLE_END - FIRST_USER_OID - 1)));
         assert!(!oids.returned.lock().contains(&FIRST_USER_OID));
-        assert_eq!(COUNTER.read(&store, stored.1).unwrap(), FIRST_USER_OID, "no row has been written");
+        assert_eq!(COUNTER.read(&*store, stored.1).unwrap(), FIRST_USER_OID, "no row has been written");
     }
 
     #[test]
     fn a_transaction_keeps_its_oids_over_a_wrap() {
-        let store = Arc::new(MemoryStore::default());
+        let store = empty_store();
         let manager = crate::CatalogManager::open(store.clone()).unwrap();
         let counters = manager.committed(crate::POSTGRES_DATABASE_OID).unwrap().counters();
         let temporary = manager.temporary();
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn the_last_unique_ones_are_for_superusers() {
-        let store = &MemoryStore::default();
+        let store = &*empty_store();
         let counters = store.catalog_tree();
         let temporary = &TemporaryRegistry::default();
         COUNTER.write(store, counters, CYCLE_END).unwrap();

@@ -59,14 +59,14 @@ impl LargeObjectOids {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
 
     use super::*;
 
     #[test]
     fn the_counter_of_large_objects_wraps() {
-        let store = MemoryStore::default();
-        LARGE_OBJECTS.write(&store, store.catalog_tree(), TEMPORARY_OIDS.start).unwrap();
-        assert_eq!(LargeObjectOids::default().allocate(&store, store.catalog_tree()).unwrap(), FIRST_USER_OID);
+        let store = empty_store();
+        LARGE_OBJECTS.write(&*store, store.catalog_tree(), TEMPORARY_OIDS.start).unwrap();
+        assert_eq!(LargeObjectOids::default().allocate(&*store, store.catalog_tree()).unwrap(), FIRST_USER_OID);
     }
 }

@@ -293,20 +293,20 @@ impl TransactionNumbers {
 #[cfg(test)]
 mod tests {
     use alluvium_base::store::{IsolationLevel, TransactionOptions};
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
 
     use super::*;
 
     #[test]
     fn a_snapshot_sees_a_commit_before_its_transaction_has_ended() -> Result<()> {
-        let store = MemoryStore::new();
+        let store = empty_store();
         let options = TransactionOptions { isolation: IsolationLevel::ReadCommitted, read_only: false };
         let setup = store.begin(options, Arc::default())?;
         let counters = setup.create_tree()?;
         let before = setup.commit()?.expect("it made a tree");
 
         let (numbers, writer) = (TransactionNumbers::default(), store.begin(options, Arc::default())?);
-        let source = NumberSource { transaction: &*writer, store: &store, counters: &|| Ok(counters) };
+        let source = NumberSource { transaction: &*writer, store: &*store, counters: &|| Ok(counters) };
         let number = numbers.allocate(1, source)?;
         writer.create_tree()?;
         let commit = writer.commit()?.expect("it made a tree");
@@ -317,10 +317,10 @@ mod tests {
 
     #[test]
     fn a_snapshot_finds_commits_that_were_recorded_out_of_order() -> Result<()> {
-        let store = MemoryStore::new();
+        let store = empty_store();
         let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
         let counters = transaction.create_tree()?;
-        let source = NumberSource { transaction: &*transaction, store: &store, counters: &|| Ok(counters) };
+        let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
         let numbers = TransactionNumbers::default();
         let running = numbers.allocate(3, source)?;
         let (late, early) = (numbers.allocate(1, source)?, numbers.allocate(2, source)?);
@@ -349,10 +349,10 @@ mod tests {
 
     #[test]
     fn outcomes_are_bounded_and_numbers_outlive_their_primary() -> Result<()> {
-        let store = MemoryStore::new();
+        let store = empty_store();
         let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
         let counters = transaction.create_tree()?;
-        let source = NumberSource { transaction: &*transaction, store: &store, counters: &|| Ok(counters) };
+        let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
         let (numbers, lsn) = (TransactionNumbers::default(), store.durable_lsn());
         for (commit, status) in [(Some(lsn), Some("committed")), (None, None)] {
             let first = numbers.allocate(1, source)?;

@@ -438,7 +438,7 @@ fn decode(bytes: &[u8]) -> Result<SequencePosition> {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
     use alluvium_types::DataType;
 
     use super::*;
@@ -465,10 +465,10 @@ mod tests {
 
     #[test]
     fn idle_states_are_forgotten_and_repeat_no_value() {
-        let store = MemoryStore::default();
+        let store = empty_store();
         let sequences = Sequences::new();
         let next = |oid, session: &mut SequenceSession| {
-            sequences.nextval(&store, store.catalog_tree(), &sequence(oid), session).unwrap()
+            sequences.nextval(&*store, store.catalog_tree(), &sequence(oid), session).unwrap()
         };
         let busy = &mut SequenceSession::default();
         assert_eq!(next(0, busy), 1);

@@ -1,11 +1,11 @@
-//! Tests of the catalog and DDL on the in-memory engine: results of statements, and the catalog afterwards.
+//! Tests of the catalog and DDL on a store in memory: results of statements, and the catalog afterwards.
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::*;
+use alluvium_compute::testing::empty_store;
 use alluvium_executor::table::RowIds;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
@@ -31,7 +31,7 @@ pub(super) struct Session {
 
 impl Session {
     pub fn new() -> Self {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+        let store = empty_store();
         let manager = Arc::new(CatalogManager::open(Arc::clone(&store)).unwrap());
         Self::over(store, manager)
     }

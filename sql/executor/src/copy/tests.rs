@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{IsolationLevel, Transaction};
 use alluvium_catalog::Table;
+use alluvium_compute::testing::committed_rows;
 use alluvium_planner::plan::{Expr, OutputColumn};
 use alluvium_types::{DataType, Datum, Row};
 
@@ -277,7 +278,7 @@ fn bulk_within(work_mem_bytes: usize, data: &str) -> (Result<u64, SqlError>, Str
     let options = options_of("(delimiter ' ')", true).expect("options");
     let result = copy_in(&bed, &transaction, target(&table, &[0, 1]), options, &[data.as_bytes()]);
     transaction.commit().expect("commit");
-    let entries = table.indexes.iter().map(|index| bed.store.rows(index.tree()).len()).collect();
+    let entries = table.indexes.iter().map(|index| committed_rows(&*bed.store, index.tree()).len()).collect();
     (result, show(&bed.rows(seq_scan(&table, None))), entries)
 }
 

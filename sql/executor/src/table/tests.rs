@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Interrupt, OpenStatement, Store, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
+use alluvium_base::store::{Interrupt, OpenStatement, TransactionOptions};
 use alluvium_catalog::{Column, PrimaryKey, Table};
+use alluvium_compute::testing::empty_store;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_storage::row::{RowEncoder, RowVersion};
@@ -42,7 +42,7 @@ impl TableAccess {
 }
 
 fn statement() -> OpenStatement {
-    let begun = MemoryStore::new().begin(TransactionOptions::default(), Arc::new(Interrupt::default()));
+    let begun = empty_store().begin(TransactionOptions::default(), Arc::new(Interrupt::default()));
     begun.expect("begins").begin_query().expect("begins")
 }
 
@@ -97,13 +97,16 @@ fn keys_have_a_longest() {
 
 #[test]
 fn row_ids_go_on_behind_the_last_key() {
-    let store = MemoryStore::new();
-    let tree = TreeId(alluvium_storage::PageNo(77));
+    let store = empty_store();
+    let transaction = store.begin(TransactionOptions::default(), Arc::default()).expect("begins");
+    let tree = transaction.create_tree().expect("a tree");
+    let empty_tree = transaction.create_tree().expect("a tree");
+    transaction.commit().expect("commits");
     store.put_immediate(tree, &41u64.to_be_bytes(), bytes::Bytes::from_static(b"row")).expect("put");
     let ids = RowIds::default();
-    assert_eq!(ids.allocate(&store, tree).expect("id"), 42);
-    assert_eq!(ids.allocate(&store, tree).expect("id"), 43);
-    assert_eq!(ids.allocate(&store, TreeId(alluvium_storage::PageNo(78))).expect("id"), 1);
+    assert_eq!(ids.allocate(&*store, tree).expect("id"), 42);
+    assert_eq!(ids.allocate(&*store, tree).expect("id"), 43);
+    assert_eq!(ids.allocate(&*store, empty_tree).expect("id"), 1);
 }
 
 /// The bytes that stand for a long value are a format: see `docs/internals/formats.md`.

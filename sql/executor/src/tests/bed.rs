@@ -6,8 +6,8 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
+use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::{
     AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, Recheck, RecheckStep, ScanOutput, SortKey,
 };
@@ -48,7 +48,7 @@ pub(crate) fn eval_context() -> Arc<EvalContext> {
 }
 
 pub(crate) struct Bed {
-    pub(crate) store: MemoryStore,
+    pub(crate) store: Arc<dyn Store>,
     row_ids: Arc<RowIds>,
     pub(crate) work_mem_bytes: usize,
     pub(crate) operator_memory: Arc<OperatorMemory>,
@@ -58,7 +58,7 @@ pub(crate) struct Bed {
 impl Bed {
     pub(crate) fn new() -> Self {
         Self {
-            store: MemoryStore::new(),
+            store: empty_store(),
             row_ids: Arc::default(),
             work_mem_bytes: 4 << 20,
             operator_memory: Arc::default(),
@@ -135,7 +135,7 @@ impl Bed {
         ExecContext {
             statement,
             runner: None,
-            store: Arc::new(self.store.clone()),
+            store: self.store.clone(),
             catalog: Arc::new(Catalog::default()),
             params: params.into(),
             eval: eval_context(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::store::IsolationLevel;
 use alluvium_catalog::Table;
+use alluvium_compute::testing::committed_rows;
 use alluvium_planner::plan::{ConflictUpdate, Expr, Node, OnConflict, Plan};
 use alluvium_types::{Datum, Row};
 
@@ -27,7 +28,7 @@ fn check_indexes(bed: &Bed, table: &Arc<Table>) {
         assert!(in_order, "index {position} out of order: {}", show(&by_index));
         by_index.sort();
         assert_eq!(show(&by_index), show(&sorted(rows.clone())), "index {position}");
-        assert_eq!(bed.store.rows(table.indexes[position].tree()).len(), rows.len());
+        assert_eq!(committed_rows(&*bed.store, table.indexes[position].tree()).len(), rows.len());
     }
 }
 
@@ -71,11 +72,13 @@ fn unchanged_entries_are_not_rewritten() {
     let bed = Bed::new();
     let table = bed.table("t", 3, &[0], &[(&[1], true), (&[1, 0], false)]);
     bed.fill(&table, &[ints(&[1, 1, 1])]);
-    let before = bed.store.rows_written();
+    let trees = [table.tree, table.indexes[0].tree(), table.indexes[1].tree()];
+    let rows_written = || trees.iter().map(|tree| bed.store.written_rows(*tree)).sum::<u64>();
+    let before = rows_written();
     bed.run(update(&table, None, vec![(2, int(5))], None)).expect("update");
-    assert_eq!(bed.store.rows_written() - before, 1);
+    assert_eq!(rows_written() - before, 1);
     bed.run(update(&table, None, vec![(1, int(5))], None)).expect("update");
-    assert_eq!(bed.store.rows_written() - before, 1 + 1 + 2 + 2);
+    assert_eq!(rows_written() - before, 1 + 1 + 2 + 2);
 }
 
 #[test]

@@ -50,14 +50,14 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_base::testing::MemoryStore;
+    use alluvium_compute::testing::empty_store;
 
     use super::*;
 
     #[test]
     fn only_a_role_without_a_password_gets_one() {
         let temporary = tempfile::tempdir().expect("a directory");
-        let store = Arc::new(MemoryStore::default());
+        let store = empty_store();
         let server = Server::open(store, temporary.path().to_owned(), Arc::new(|| 0)).expect("it opens");
         let server = Arc::new(server);
         assert_eq!(server.set_first_password("it's a secret"), Ok(true));

@@ -1,4 +1,4 @@
-//! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
+//! Sessions on a store in memory: blocks, savepoints, failure, prepared statements, cursors, settings.
 
 mod barriers;
 mod ddl_owner;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlState};
 use alluvium_base::store::{Direction, KeyRange};
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_executor::table::{OutOfLineSink, OutOfLineValues};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::Datum;
@@ -34,7 +34,7 @@ pub(crate) fn server() -> Arc<Server> {
 
 pub(crate) fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
-    let store = Arc::new(MemoryStore::default());
+    let store = empty_store();
     Arc::new(Server::open(store, directory, clock).expect("an empty store opens"))
 }
 

@@ -1,4 +1,4 @@
-//! Golden scripts: statements with PostgreSQL 15's answers, run from text to rows on the in-memory engine.
+//! Golden scripts: statements with PostgreSQL 15's answers, run from text to rows on a store in memory.
 //!
 //! A line that begins with `> ` is a statement; the lines up to the next one are its rows as psql's
 //! unaligned output shows them, or `ERROR`, SQLSTATE and message. Rows of a statement without ORDER BY may

@@ -6,6 +6,7 @@ mod upkeep;
 
 use std::sync::Arc;
 
+use alluvium_compute::testing::empty_store;
 use alluvium_session::{Server, Session};
 
 use super::index_scans::run;
@@ -36,7 +37,7 @@ struct Bed {
 impl Bed {
     fn new(rows: u32) -> Self {
         let _temporary = tempfile::tempdir().expect("a temporary directory");
-        let server = server(_temporary.path());
+        let server = server(empty_store(), _temporary.path());
         let mut bed = Self { session: connect(&server), server, _temporary };
         bed.run("create extension vector; create table t (id int primary key, tenant int, n int, v vector(8))");
         bed.run(&insertion("t", 1, rows));

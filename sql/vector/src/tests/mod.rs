@@ -12,7 +12,7 @@ use alluvium_base::store::{
     BulkPush, Direction, IsolationLevel, KeyRange, OpenStatement, Statement, Store, Transaction, TransactionOptions,
     WaitPolicy,
 };
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_storage::spill::SpillSpace;
 
 use crate::format::State;
@@ -24,7 +24,7 @@ const METRICS: [Metric; 4] = [Metric::L2, Metric::InnerProduct, Metric::Cosine, 
 
 /// A store with one indexed table.
 struct Fixture {
-    store: MemoryStore,
+    store: Arc<dyn Store>,
     table: Table,
     numbers: Cell<u64>,
 }
@@ -49,7 +49,7 @@ fn for_metric(metric: Metric, vector: Vec<f32>) -> Vec<f32> {
 
 impl Fixture {
     fn new(metric: Metric, dimensions: usize) -> Self {
-        let store = MemoryStore::new();
+        let store = empty_store();
         let transaction = store.begin(TransactionOptions::default(), Arc::default()).unwrap();
         let [tree, rows] = [(); 2].map(|()| transaction.create_tree().unwrap());
         transaction.commit().unwrap();

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::interrupt::{Announcement, Wait};
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_jobs::Scheduler;
 use alluvium_services::testing::open_server;
 use alluvium_session::{Server, Session};
@@ -38,7 +38,7 @@ impl Bed {
         let now_us = Arc::new(AtomicI64::new(0));
         let time_us = now_us.clone();
         let clock = Arc::new(move || time_us.load(Ordering::Relaxed));
-        let server = open_server(Arc::new(MemoryStore::default()), path.clone(), clock).unwrap();
+        let server = open_server(empty_store(), path.clone(), clock).unwrap();
         let operator_memory = server.operator_memory.clone();
         let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, operator_memory };
         let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();

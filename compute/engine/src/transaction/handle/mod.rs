@@ -729,6 +729,7 @@ impl Transaction for EngineTransaction {
         match outcome {
             Ok(lsn) => {
                 self.engine.reclaim_later(reclaim);
+                self.engine.wait_for_log_in_tests(lsn)?;
                 Ok(Some(lsn))
             }
             Err(error) => {

@@ -1,6 +1,6 @@
 //! Random statements, several open at once, with savepoints and commits, against a list of writes.
 //!
-//! The same steps run on the engine, on the engine with its writes on disk, and on the store in memory that the SQL tests use.
+//! The same steps run on the engine with its writes in memory, and with its writes on disk.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +10,6 @@ use alluvium_base::store::{
     Cursor, Direction, KeyRange, LockedRow, OpenStatement, RowLockMode, SavepointId, StatementMode, Store, Transaction,
     TransactionOptions, WaitPolicy,
 };
-use alluvium_base::testing::MemoryStore;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -289,10 +288,5 @@ proptest! {
     #[test]
     fn the_engine_follows_the_model_with_writes_on_disk(steps in prop::collection::vec(step(), 1..200), limit in 1..20_000usize) {
         check(&*World::spilling(64, limit).compute, steps);
-    }
-
-    #[test]
-    fn the_memory_store_follows_the_model(steps in prop::collection::vec(step(), 1..200)) {
-        check(&MemoryStore::new(), steps);
     }
 }

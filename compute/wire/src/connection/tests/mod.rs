@@ -1,4 +1,4 @@
-//! Connections over a pipe, with a session of the in-memory store whose clock stands still, and can panic.
+//! Connections over a pipe, with a session on a store in memory whose clock stands still, and can panic.
 
 mod alter_system;
 mod client;
@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use alluvium_base::store::InterruptReason;
-use alluvium_base::testing::MemoryStore;
+use alluvium_compute::testing::empty_store;
 use alluvium_session::{ConnectionRequest, Server, SessionContext};
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -37,7 +37,7 @@ async fn connect() -> (DuplexStream, Arc<SessionContext>, tempfile::TempDir) {
         assert!(!(is_asked && panics.swap(false, Ordering::Relaxed)), "injected");
         0
     });
-    let server = Server::open(Arc::new(MemoryStore::default()), temporary.path().to_owned(), clock);
+    let server = Server::open(empty_store(), temporary.path().to_owned(), clock);
     let request =
         ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
     let session = Arc::new(server.expect("an empty store opens")).connect(request).expect("postgres may connect");

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use alluvium_base::store::{BulkLoader, Interrupt, KeyRange, Statement, Store, TransactionOptions};
-use alluvium_base::testing::MemoryStore;
+use alluvium_base::store::{BulkLoader, Interrupt, KeyRange, Statement, TransactionOptions};
+use alluvium_compute::testing::empty_store;
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
@@ -42,7 +42,7 @@ fn check(statement: &Statement, tree: TreeId, model: &BTreeSet<Vec<u8>>) {
 
 #[test]
 fn lists_are_small_and_follow_writes_and_purges() {
-    let store = MemoryStore::default();
+    let store = empty_store();
     let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::of_process(1))).unwrap();
     let mut model: BTreeSet<Vec<u8>> = (0..5000).map(entry).collect();
     let build = transaction.begin_statement().unwrap();
@@ -80,7 +80,7 @@ fn lists_are_small_and_follow_writes_and_purges() {
 
 #[test]
 fn single_entries_join_the_lists_unless_they_were_removed_meanwhile() {
-    let store = MemoryStore::default();
+    let store = empty_store();
     let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::of_process(1))).unwrap();
     let (begin, mut model) = (|| transaction.begin_statement().unwrap(), BTreeSet::new());
     let creator = begin();

@@ -1,5 +1,7 @@
 //! Minimal, strict in-memory fakes of the log and page servers, for tests and benchmarks.
 
+mod sql_store;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,6 +22,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+pub use self::sql_store::{committed_rows, empty_store, store_on};
 use crate::compute::Compute;
 use crate::sequencer::{Commit, CommitTree};
 use crate::transaction::{TreeWrites, Write, Writes};
