@@ -9,8 +9,8 @@ use alluvium_base::catalog_history::CatalogDelta;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
-    AdvisoryKey, ChangeFeed, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store,
-    Suspension, Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, ChangeFeed, ChangedKeys, Interrupt, LockStatus, LogLimit, OmittedIndex, ReplayStatus, ReplicaStatus,
+    Store, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
@@ -137,9 +137,9 @@ fn assemble_around(
         contact,
         standby,
         reservations: Arc::default(),
-        suspensions: Default::default(),
-        commit_gate: Default::default(),
-        writer_gate: Default::default(),
+        omitted_indexes: Default::default(),
+        commit_pauses: Default::default(),
+        writer_pauses: Default::default(),
         backpressure: Backpressure::default(),
         locks: Arc::new(LockTable::new()),
         moved_rows: MovedRows::default(),
@@ -495,7 +495,7 @@ impl Store for Compute {
     }
 
     fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
-        self.engine.writer_gate.while_closed(tables, lock)
+        self.engine.writer_pauses.while_paused(tables, lock)
     }
 
     fn written_rows(&self, tree: TreeId) -> u64 {
@@ -620,13 +620,13 @@ impl Store for Compute {
         self.engine.snapshots.active()
     }
 
-    fn suspend_writes(&self, suspension: Suspension) -> Result<()> {
-        self.engine.suspensions.set(suspension, true);
+    fn omit_index_writes(&self, omitted: OmittedIndex) -> Result<()> {
+        self.engine.omitted_indexes.set(omitted, true);
         Ok(())
     }
 
-    fn resume_writes(&self, suspension: Suspension) {
-        self.engine.suspensions.set(suspension, false);
+    fn keep_index_writes(&self, omitted: OmittedIndex) {
+        self.engine.omitted_indexes.set(omitted, false);
     }
 
     fn lag(&self) -> Duration {

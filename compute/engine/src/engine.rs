@@ -15,7 +15,7 @@ use crate::blocking::block_on;
 use crate::cache::PageCache;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::lock::{CommitGate, KeyUpdates, LockTable, OwnerId, WriterGate};
+use crate::lock::{CommitPauses, KeyUpdates, LockTable, OwnerId, WriterPauses};
 use crate::log::contact::Contact;
 use crate::log::positions::Positions;
 use crate::log::shipper::Shipper;
@@ -23,7 +23,7 @@ use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
 use crate::standby::state::Standby;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, ReservationTable, Spilling, Suspensions, TemporaryStore, WriteCounts};
+use crate::transaction::{MovedRows, OmittedIndexes, ReservationTable, Spilling, TemporaryStore, WriteCounts};
 
 /// See the module.
 pub(crate) struct Engine {
@@ -39,9 +39,9 @@ pub(crate) struct Engine {
     /// On a read replica.
     pub(crate) standby: Option<Standby>,
     pub(crate) reservations: Arc<ReservationTable>,
-    pub(crate) suspensions: Suspensions,
-    pub(crate) commit_gate: CommitGate,
-    pub(crate) writer_gate: WriterGate,
+    pub(crate) omitted_indexes: OmittedIndexes,
+    pub(crate) commit_pauses: CommitPauses,
+    pub(crate) writer_pauses: WriterPauses,
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: Arc<LockTable>,
     pub(crate) moved_rows: MovedRows,

@@ -19,8 +19,8 @@
 //! - **A grant carries the commit of the lock's last holder**, which may not be durable yet (`handover.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
-mod commit_gate;
 mod commit_lsns;
+mod commit_pauses;
 mod deadlock;
 mod fast_path;
 mod handover;
@@ -33,19 +33,19 @@ mod status;
 mod table;
 #[cfg(test)]
 mod tests;
-mod writer_gate;
+mod writer_pauses;
 
 use std::hash::{BuildHasher, Hasher};
 
 use alluvium_base::store::{AdvisoryKey, LockTarget};
 use alluvium_storage::{PageNo, TreeId};
-pub(crate) use commit_gate::CommitGate;
+pub(crate) use commit_pauses::CommitPauses;
 pub(crate) use key_updates::KeyUpdates;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;
 pub(crate) use table::{Acquired, LockTable, Recheck, RecheckAfter};
-pub(crate) use writer_gate::WriterGate;
+pub(crate) use writer_pauses::WriterPauses;
 
 /// A request that gave its owner a lock, or a further mode of one.
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@
 //! primary does. Whole batches are applied, and the end of the last one that has come becomes the newest snapshot. A page's
 //! last change is noted before it can be read, so that a page that was fetched as of an earlier LSN never passes for current.
 
-mod gate;
+mod catalog_latch;
 mod lag;
 mod reporting;
 pub(crate) mod state;
@@ -21,8 +21,8 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::batch::{Batch, BatchDecoder};
 use alluvium_storage::{BranchId, Lsn};
+pub(crate) use catalog_latch::LatchHold;
 use futures::StreamExt;
-pub(crate) use gate::GatePass;
 pub(crate) use reporting::{REPORT_EVERY, Reporting};
 
 use self::state::Standby;
@@ -95,7 +95,7 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
         let schema = batches.iter().rfind(|batch| batch.changes_schema).map(|batch| batch.end_lsn);
         let publish = || engine.sequencer.publish(last.end_lsn, changed, schema);
         match (&engine.standby, schema) {
-            (Some(standby), Some(_)) => standby.gate.change(publish),
+            (Some(standby), Some(_)) => standby.catalog_latch.change(publish),
             _ => publish(),
         }
     }

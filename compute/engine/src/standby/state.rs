@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use alluvium_base::store::ReplayStatus;
 use alluvium_storage::Lsn;
 
-use super::gate::CatalogGate;
+use super::catalog_latch::CatalogLatch;
 use super::lag::Lag;
 use crate::sequencer::FROM_1970_TO_2000_US;
 
 /// State that only a read replica has.
 #[derive(Default)]
 pub(crate) struct Standby {
-    pub(crate) gate: CatalogGate,
+    pub(crate) catalog_latch: CatalogLatch,
     /// End of the log that has come, the beginning of an unfinished batch included.
     pub(super) fed: AtomicU64,
     pub(crate) lag: Lag,

@@ -53,7 +53,7 @@ const DIRECT_WRITES: usize = 256;
 const DIRECT_BYTES: usize = 256 << 10;
 /// Changed leaves that are rebuilt so quickly that other commits can wait for it.
 const FEW_LEAVES: usize = 64;
-/// Rounds of one commit. Behind the gate, only commits that had already passed it cause another.
+/// Rounds of one commit. Once other commits are paused, only those that were already under way cause another.
 const MAX_ATTEMPTS: u32 = 200;
 /// Spare leaves in a row from which on seeking past their writes costs less than building them again.
 const MIN_REUSED_LEAVES: usize = 4;
@@ -331,11 +331,11 @@ impl<'a> Work<'a> {
     /// Tries until no leaf has changed since it was built. `None` as for [`try_commit`].
     fn attach(&mut self, commit: &Commit) -> Result<Option<alluvium_storage::Lsn>> {
         let engine = self.engine;
-        let (mut gate, mut stale_before) = (None, usize::MAX);
+        let (mut pause, mut stale_before) = (None, usize::MAX);
         loop {
             self.interrupt.check()?;
-            if gate.is_none() {
-                engine.commit_gate.pass(commit)?;
+            if pause.is_none() {
+                engine.commit_pauses.pass(commit)?;
             }
             let mut stale = self.stale_leaves();
             if stale.is_empty() {
@@ -344,8 +344,8 @@ impl<'a> Work<'a> {
                     ControlFlow::Continue(found) => stale = found,
                 }
             }
-            if gate.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
-                gate = Some(engine.commit_gate.close(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())?);
+            if pause.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
+                pause = Some(engine.commit_pauses.begin(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())?);
             }
             stale_before = stale.len();
             self.redo(&stale)?;

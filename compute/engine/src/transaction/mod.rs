@@ -29,7 +29,7 @@ mod write_counts;
 mod writes;
 
 pub(crate) use handle::EngineTransaction;
-pub(crate) use handle::suspension::Suspensions;
+pub(crate) use handle::omitted_indexes::OmittedIndexes;
 pub(crate) use moved_rows::MovedRows;
 pub(crate) use overlay::reservations::ReservationTable;
 pub(crate) use spilling::Spilling;

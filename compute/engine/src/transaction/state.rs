@@ -15,7 +15,7 @@ use super::statements::OpenStatements;
 use super::temporary::TemporaryChanges;
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::PageRun;
-use crate::standby::GatePass;
+use crate::standby::LatchHold;
 use crate::transaction::snapshot::Snapshot;
 
 /// State shared by a transaction and its loaders.
@@ -45,7 +45,7 @@ pub(super) struct State {
     pub(super) retained: Option<(Lsn, Snapshot)>,
     pub(super) last_write: LastWrite,
     /// On a read replica, from the first table of a statement until its snapshot.
-    pub(super) gate_pass: Option<GatePass>,
+    pub(super) latch_hold: Option<LatchHold>,
     pub(super) finished: bool,
 }
 

@@ -520,7 +520,7 @@ pub trait ChangedKeys: Send + Sync {
 /// An index that writers already maintain while its build still owns the tree. A commit that writes to both trees leaves out its
 /// writes to the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Suspension {
+pub struct OmittedIndex {
     pub table: TreeId,
     pub index: TreeId,
     /// The table lock that such a commit takes first, in ROW EXCLUSIVE mode. A stronger mode pauses these commits.
@@ -641,12 +641,12 @@ pub trait Store: Send + Sync {
     fn snapshots_in_use(&self) -> Vec<Lsn> {
         Vec::new()
     }
-    /// Begins a suspension, which lasts until [`Store::resume_writes`] or the end of this compute.
-    fn suspend_writes(&self, _suspension: Suspension) -> Result<()> {
+    /// Makes commits leave out their writes to an index. This lasts until [`Store::keep_index_writes`] or the end of this compute.
+    fn omit_index_writes(&self, _index: OmittedIndex) -> Result<()> {
         Err(SqlError::unsupported("an index build beside overlapping writers in a store without a log"))
     }
-    /// Ends a suspension.
-    fn resume_writes(&self, _suspension: Suspension) {}
+    /// Makes commits keep their writes to the index again.
+    fn keep_index_writes(&self, _index: OmittedIndex) {}
     /// Runs `lock`, which must end soon, while transactions wait that would begin to write or lock rows of some tables. Those that have
     /// begun with any of them go on. `tables` are ascending lock keys. This only helps `lock` to succeed, so a store may do without.
     fn pausing_writers(&self, _tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyRange, ProbedLocks, Store, Suspension, TableLockMode};
+use alluvium_base::store::{KeyRange, OmittedIndex, ProbedLocks, Store, TableLockMode};
 use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{BuildStage, Index, Table};
 use alluvium_executor::table::IndexAccess;
@@ -24,12 +24,12 @@ use crate::transaction::DdlTransaction;
 /// The mode that waits for writers and keeps them out.
 const NO_WRITERS: TableLockMode = TableLockMode::ShareRowExclusive;
 
-/// A suspension, which ends when this is dropped.
-struct Suspended<'a>(&'a dyn Store, Suspension);
+/// Lets commits omit their writes to an index until this is dropped.
+struct Omission<'a>(&'a dyn Store, OmittedIndex);
 
-impl Drop for Suspended<'_> {
+impl Drop for Omission<'_> {
     fn drop(&mut self) {
-        self.0.resume_writes(self.1);
+        self.0.keep_index_writes(self.1);
     }
 }
 
@@ -72,9 +72,9 @@ impl DdlTransaction<'_> {
         if transaction.lock_table_within(self.catalog.lock_key(table.oid), mode, PATIENCE_MS)? {
             return catch_up.finish(self);
         }
-        let suspension = Suspension { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
-        store.suspend_writes(suspension)?;
-        let mut suspended = Some(Suspended(store, suspension));
+        let omitted = OmittedIndex { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
+        store.omit_index_writes(omitted)?;
+        let mut omission = Some(Omission(store, omitted));
         self.autonomous(|work| {
             *is_adopted = true;
             work.context.transaction.adopt_tree(index.tree())?;
@@ -84,7 +84,7 @@ impl DdlTransaction<'_> {
         transaction.keep_locks_if(ProbedLocks::Tables, &mut || {
             self.lock_yielding(index.oid, NO_WRITERS, || catch_up.approach(self))?;
             catch_up.finish(self)?;
-            drop(suspended.take());
+            drop(omission.take());
             Ok(false)
         })?;
         drop(catch_up);

@@ -191,8 +191,8 @@ fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subqu
         plan::Node::NestedLoopJoin { left: input, lateral: true, .. } | plan::Node::With { input, .. } => {
             find_in_plan(input, most_rows, subquery, found);
         }
-        // Each outer row has partitions of its own. The input of a gate has another outer row.
-        plan::Node::Append { pruning: Some(_), .. } | plan::Node::Columnar { .. } | plan::Node::Gate { .. } => {}
+        // Each outer row has partitions of its own. The input of a precheck has another outer row.
+        plan::Node::Append { pruning: Some(_), .. } | plan::Node::Columnar { .. } | plan::Node::Precheck { .. } => {}
         _ => plan.for_each_input(&mut |input| find_in_plan(input, most_rows, subquery, found)),
     }
 }

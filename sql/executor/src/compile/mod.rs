@@ -2,8 +2,8 @@
 
 mod cte;
 mod expression;
-mod gate;
 mod lookups;
+mod precheck;
 mod search;
 mod streaming;
 mod window;
@@ -109,7 +109,7 @@ struct Compiler {
     /// Number of enclosing recursive terms.
     recursive_terms: usize,
     scopes: Vec<Scope>,
-    /// The level and the position of each operand of an enclosing gate that has one value in the whole execution.
+    /// The level and the position of each operand of an enclosing precheck that has one value in the whole execution.
     fixed_operands: BTreeSet<(usize, usize)>,
     ctes: HashMap<usize, CteBinding>,
     accesses: HashMap<*const Table, Arc<TableAccess>>,
@@ -264,7 +264,9 @@ impl Compiler {
             plan::Node::Filter { input, predicate } => {
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
-            plan::Node::Gate { input, operands, probe } => Arc::new(self.gate(input, operands, probe.as_ref())?),
+            plan::Node::Precheck { input, operands, probe } => {
+                Arc::new(self.precheck(input, operands, probe.as_ref())?)
+            }
             plan::Node::Project { input, exprs } => {
                 let passes = |(at, expr): (usize, &Expr)| matches!(expr, Expr::Column { index, .. } if *index == at);
                 let identity = exprs.len() == input.columns.len() && exprs.iter().enumerate().all(passes);

@@ -11,7 +11,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::Binder;
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use crate::logical::rel::{Gate, Merge, MergeAction, Rel, Scan};
+use crate::logical::rel::{Merge, MergeAction, Precheck, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{PolicyCheck, RowCheck};
 
@@ -56,7 +56,7 @@ pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
         _ if conditions.is_empty() => {}
         Rel::Scan(scan) if scan.first == table => {
             let input = Box::new(Rel::Scan(scan.clone()).filtered(conditions.to_vec()));
-            *rel = Rel::Barrier { input, gate: Gate::default() };
+            *rel = Rel::Barrier { input, precheck: Precheck::default() };
         }
         other => other.for_each_input_mut(&mut |input| restrict(input, table, conditions)),
     }

@@ -172,7 +172,7 @@ impl<'a> Explainer<'a> {
             | Node::Memoize { input, .. }
             | Node::IncrementalSort { input, .. }
             | Node::Filter { input, .. }
-            | Node::Gate { input, .. }
+            | Node::Precheck { input, .. }
             | Node::Sort { input, .. }
             | Node::Limit { input, .. }
             | Node::LockRows { input, .. } => self.names(input),
@@ -316,7 +316,7 @@ impl<'a> Explainer<'a> {
                 }
                 return shown;
             }
-            Node::Gate { input, operands, .. } => {
+            Node::Precheck { input, operands, .. } => {
                 properties.push(("Operands", list(operands)));
                 outer.push(operands.iter().map(text).collect());
                 children.push((None, self.show(input, outer)));

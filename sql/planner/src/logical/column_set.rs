@@ -140,7 +140,7 @@ fn define(rel: &Rel, set: &mut ColumnSet) {
         Rel::Map { exprs, .. } => exprs.iter().for_each(|(id, _)| set.insert(*id)),
         Rel::ProjectSet { sets, .. } => sets.iter().for_each(|call| set.insert(call.column)),
         Rel::Window { calls, .. } => calls.iter().for_each(|(id, _)| set.insert(*id)),
-        Rel::Barrier { gate, .. } => gate.columns.iter().for_each(|id| set.insert(*id)),
+        Rel::Barrier { precheck, .. } => precheck.columns.iter().for_each(|id| set.insert(*id)),
         Rel::Join { .. }
         | Rel::Filter { .. }
         | Rel::Distinct { .. }

@@ -17,7 +17,7 @@ use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
 
 /// The operands that a [`Rel::Barrier`] evaluates before its input.
 #[derive(Clone, Debug, Default)]
-pub struct Gate {
+pub struct Precheck {
     /// Operands of predicates that have passed the barrier. They read none of its rows, but may fail.
     pub operands: Vec<Scalar>,
     /// The outer columns by which the input reads their values.
@@ -67,7 +67,7 @@ pub enum Rel {
     /// The rows of a `security_barrier` view. Only leakproof predicates move below it.
     Barrier {
         input: Box<Rel>,
-        gate: Gate,
+        precheck: Precheck,
     },
     /// Adds columns to the input's.
     Map {
@@ -363,7 +363,7 @@ macro_rules! visit_scalars {
         match $of {
             Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
             Rel::With { .. } => {}
-            Rel::Barrier { gate, .. } => gate.operands.$iter().for_each($visit),
+            Rel::Barrier { precheck, .. } => precheck.operands.$iter().for_each($visit),
             Rel::Values { rows, .. } => rows.$iter().flatten().for_each($visit),
             Rel::Function { args, .. } => args.$iter().for_each($visit),
             Rel::Join { on, .. } => on.$iter().for_each($visit),
@@ -526,7 +526,7 @@ impl Rel {
     pub fn for_each_scalar_deep_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.for_each_scalar_mut(visit);
         // A probe reads the same outer columns as the input, and each partition of the outer table renames them.
-        if let Rel::Barrier { gate: Gate { probe: Some(probe), .. }, .. } = self {
+        if let Rel::Barrier { precheck: Precheck { probe: Some(probe), .. }, .. } = self {
             Arc::make_mut(probe).for_each_scalar_deep_mut(visit);
         }
         self.for_each_input_mut(&mut |input| input.for_each_scalar_deep_mut(visit));

@@ -8,30 +8,30 @@ use super::Demand;
 use super::path::{Path, PathRef, Step};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Gate, Rel};
+use crate::logical::rel::{Precheck, Rel};
 
 impl Planner<'_> {
-    /// The paths of the input, each behind the gate if that has operands.
+    /// The paths of the input, each behind the precheck if that has operands.
     pub(super) fn barrier_paths<'r>(
         &mut self,
         input: &'r Rel,
-        gate: &'r Gate,
+        precheck: &'r Precheck,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        // The columnar engine evaluates all constants before it reads a row, and leaves an error to the fallback and its gate.
-        if gate.operands.is_empty() || self.is_for_columnar() {
+        // The columnar engine evaluates all constants before it reads a row, and leaves an error to the fallback and its precheck.
+        if precheck.operands.is_empty() || self.is_for_columnar() {
             return self.paths(input, demand);
         }
-        let values: ColumnSet = gate.columns.iter().copied().collect();
+        let values: ColumnSet = precheck.columns.iter().copied().collect();
         let inputs = self.with_outer_columns(&values, |planner| planner.paths(input, demand))?;
-        let gated = |input: &PathRef<'r>| {
+        let prechecked = |input: &PathRef<'r>| {
             let mut required_outer = input.required_outer.minus(&values);
             let searched =
-                gate.columns.iter().zip(&gate.operands).filter(|(id, _)| input.required_outer.contains(**id));
+                precheck.columns.iter().zip(&precheck.operands).filter(|(id, _)| input.required_outer.contains(**id));
             searched.for_each(|(_, operand)| required_outer.add(operand));
-            let step = Step::Gate { input: input.clone(), gate };
+            let step = Step::Precheck { input: input.clone(), precheck };
             Rc::new(Path { required_outer, ..Path::over(input, step, input.estimate) })
         };
-        Ok(inputs.iter().map(gated).collect())
+        Ok(inputs.iter().map(prechecked).collect())
     }
 }

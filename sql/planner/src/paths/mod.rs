@@ -109,7 +109,7 @@ impl Planner<'_> {
             }
             Rel::Scan(scan) => self.scan_paths(scan, &[], demand),
             Rel::Filter { input, predicates } => self.filter_paths(input, predicates, demand),
-            Rel::Barrier { input, gate } => self.barrier_paths(input, gate, demand),
+            Rel::Barrier { input, precheck } => self.barrier_paths(input, precheck, demand),
             Rel::Join { .. } => self.join_paths(rel, &[], demand),
             Rel::Map { input, exprs } => self.project_paths(input, exprs, demand),
             Rel::ProjectSet { input, sets } => self.project_set_paths(input, sets, demand),

@@ -10,7 +10,7 @@ use super::access::AccessPath;
 use super::cost::Estimate;
 use super::hierarchy::RuntimePruning;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Cte, Gate, Rel, Scan, SetCall, WindowCall};
+use crate::logical::rel::{Cte, Precheck, Rel, Scan, SetCall, WindowCall};
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::physical::Physical;
 use crate::plan::JoinKind;
@@ -104,9 +104,9 @@ pub(crate) enum Step<'r> {
         input: PathRef<'r>,
         predicates: Rc<[Scalar]>,
     },
-    Gate {
+    Precheck {
         input: PathRef<'r>,
-        gate: &'r Gate,
+        precheck: &'r Precheck,
     },
     /// Puts out `columns`, which are those of `exprs` or of the input.
     Project {

@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError};
 use super::Physical;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Cte, Gate, Rel, SetCall, WindowCall, WindowFunction};
+use crate::logical::rel::{Cte, Precheck, Rel, SetCall, WindowCall, WindowFunction};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::paths::hierarchy::RuntimePruning;
 use crate::paths::locked_columns;
@@ -67,7 +67,7 @@ impl Planner<'_> {
             Step::Empty { columns } => Ok((Node::Values { rows: Vec::new() }, columns.clone())),
             Step::Member { input, exprs } => self.create_member(input, exprs),
             Step::Filter { input, predicates } => self.create_filter(input, predicates, consumer),
-            Step::Gate { input, gate } => self.create_gate(input, gate, consumer),
+            Step::Precheck { input, precheck } => self.create_precheck(input, precheck, consumer),
             Step::Project { input, exprs, columns } => self.create_project(input, exprs, columns, consumer),
             Step::ProjectSet { input, sets, passed } => self.create_project_set(input, sets, passed, consumer),
             Step::Memoize { input, keys } => self.create_memoize(input, keys),
@@ -140,14 +140,14 @@ impl Planner<'_> {
         Ok((Node::Filter { input, predicate }, layout))
     }
 
-    fn create_gate(&mut self, input: &Path<'_>, gate: &Gate, consumer: Consumer) -> Result<Operator> {
-        let operands = self.lower_all(&gate.operands, &[])?;
-        self.outer.push(gate.columns.clone());
+    fn create_precheck(&mut self, input: &Path<'_>, precheck: &Precheck, consumer: Consumer) -> Result<Operator> {
+        let operands = self.lower_all(&precheck.operands, &[])?;
+        self.outer.push(precheck.columns.clone());
         let input = self.create_input(input, consumer);
-        let probe = gate.probe.as_deref().map(|probe| self.by_rows(|planner| planner.any_output(probe)));
+        let probe = precheck.probe.as_deref().map(|probe| self.by_rows(|planner| planner.any_output(probe)));
         self.outer.pop();
         let (input, layout) = input?;
-        Ok((Node::Gate { input, operands, probe: probe.transpose()?.map(Arc::new) }, layout))
+        Ok((Node::Precheck { input, operands, probe: probe.transpose()?.map(Arc::new) }, layout))
     }
 
     fn create_project(

@@ -9,7 +9,7 @@ use alluvium_types::DataType;
 use crate::Planner;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{AggregateCall, Expr, Recheck, RecheckStep, SortKey};
-use crate::rewrite::barriers::gated_operand;
+use crate::rewrite::barriers::prechecked_operand;
 use crate::rewrite::condition_order::{cheapest_first, postpone_join_conditions};
 
 impl Planner<'_> {
@@ -28,10 +28,14 @@ impl Planner<'_> {
 
     /// A scalar over rows of `layout`.
     pub(crate) fn lower(&mut self, scalar: &Scalar, layout: &[ColumnId]) -> Result<Expr> {
-        if let Some((id, value)) = gated_operand(scalar) {
-            // A columnar part has no gate, and an equality may have carried the operand out of its barrier.
-            let is_below_gate = self.outer.iter().any(|row| row.contains(&id));
-            return if is_below_gate { self.column(id, scalar.data_type(), layout) } else { self.lower(value, layout) };
+        if let Some((id, value)) = prechecked_operand(scalar) {
+            // A columnar part has no precheck, and an equality may have carried the operand out of its barrier.
+            let is_below_precheck = self.outer.iter().any(|row| row.contains(&id));
+            return if is_below_precheck {
+                self.column(id, scalar.data_type(), layout)
+            } else {
+                self.lower(value, layout)
+            };
         }
         Ok(match scalar {
             Scalar::Literal { value, data_type } => Expr::Literal { value: value.clone(), data_type: *data_type },

@@ -173,7 +173,7 @@ fn inputs<'p, 'r>(step: &'p Step<'r>) -> Vec<&'p PathRef<'r>> {
         }
         Step::Member { input, .. }
         | Step::Filter { input, .. }
-        | Step::Gate { input, .. }
+        | Step::Precheck { input, .. }
         | Step::Project { input, .. }
         | Step::ProjectSet { input, .. }
         | Step::Memoize { input, .. }

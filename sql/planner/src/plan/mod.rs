@@ -229,7 +229,7 @@ pub enum Node {
     },
     /// Evaluates `operands`, and runs `input` with their values as its outer row. If one fails and `probe` finds no row, there are
     /// no rows and no error. The probe has an empty outer row.
-    Gate {
+    Precheck {
         input: Box<Plan>,
         operands: Vec<Expr>,
         probe: Option<Arc<Plan>>,

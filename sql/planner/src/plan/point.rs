@@ -84,7 +84,7 @@ impl Plan {
                 aggregates.iter().all(|call| call.function.is_quick())
             }
             Node::Filter { .. }
-            | Node::Gate { .. }
+            | Node::Precheck { .. }
             | Node::Project { .. }
             | Node::Limit { .. }
             | Node::Sort { .. }

@@ -106,7 +106,7 @@ impl Plan {
                 visit(left);
                 visit(right);
             }
-            Node::Gate { input, probe, .. } => {
+            Node::Precheck { input, probe, .. } => {
                 visit(input);
                 probe.as_deref().into_iter().for_each(visit);
             }
@@ -176,7 +176,7 @@ impl Plan {
             Node::MergeJoin { left_keys, right_keys, filter, .. } => {
                 left_keys.iter().map(|key| &key.expr).chain(right_keys).chain(filter).for_each(visit);
             }
-            Node::Gate { operands, .. } => operands.iter().for_each(visit),
+            Node::Precheck { operands, .. } => operands.iter().for_each(visit),
             Node::Memoize { keys, .. } => keys.iter().for_each(visit),
             Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
                 keys.iter().for_each(|key| visit(&key.expr));

@@ -1,29 +1,29 @@
-//! Pushdown through barriers. An operand that may fail passes one only behind a [`Gate`], which evaluates it before any row is read.
+//! Pushdown through barriers. An operand that may fail passes one only behind a [`Precheck`], which evaluates it before any row is read.
 //! Its error therefore does not depend on hidden rows.
 //!
 //! The error of a constant is always raised: PostgreSQL raises it when it estimates the predicate. Any other is raised only if a
-//! visible row meets the other conditions. The gate's *probe* searches for such a row, and runs only after an error.
+//! visible row meets the other conditions. The precheck's *probe* searches for such a row, and runs only after an error.
 //!
-//! No operand is evaluated again below its gate: even a stable one may fail the second time, after `set_config`, or raise a notice.
+//! No operand is evaluated again below its precheck: even a stable one may fail the second time, after `set_config`, or raise a notice.
 //! An operand that reads no outer row keeps its place in the predicate, for estimates and for the columnar engine. It is *marked*
-//! there, and is lowered to a reference to the gate's column.
+//! there, and is lowered to a reference to the precheck's column.
 
 use std::sync::Arc;
 
 use alluvium_types::functions::FunctionRef;
-use alluvium_types::functions::framework::operand::GATED_OPERAND;
+use alluvium_types::functions::framework::operand::PRECHECKED_OPERAND;
 use alluvium_types::{DataType, Datum};
 
 use super::ctes::locks_at_any_level;
 use super::leakproof::{
-    has_fallible_part, has_gateable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan,
+    has_fallible_part, has_precheckable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan,
     leaky_columns,
 };
 use super::projection_pull_up::run_once;
 use super::simplify::equality;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Gate, Rel, Scan};
+use crate::logical::rel::{Precheck, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::physical::subquery::nests_deeper;
 
@@ -32,7 +32,7 @@ const MAX_PROBES: usize = 4;
 /// The levels of subqueries that a filtered barrier with probes may contain. Each level multiplies the copies of those below it.
 const MAX_NESTING: usize = 4;
 
-/// The operands for which gates are added.
+/// The operands for which prechecks are added.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operands {
     /// Uncorrelated subqueries.
@@ -43,35 +43,35 @@ pub(crate) enum Operands {
 
 impl Planner<'_> {
     /// Pushes the predicates that need no probe through a barrier.
-    pub(super) fn push_barrier(&mut self, input: Rel, mut gate: Gate, predicates: Vec<Scalar>) -> Rel {
+    pub(super) fn push_barrier(&mut self, input: Rel, mut precheck: Precheck, predicates: Vec<Scalar>) -> Rel {
         let (leaky, is_ordered) = (leaky_columns(&input), is_single_scan(&input));
         let (mut go, stay): (Vec<_>, Vec<_>) = predicates.into_iter().partition(|predicate| {
             is_leakproof(predicate, &leaky)
-                && (is_ordered || !predicate.has_subquery() && has_gateable_operands(predicate))
+                && (is_ordered || !predicate.has_subquery() && has_precheckable_operands(predicate))
         });
-        if let Some(probe) = &mut gate.probe {
+        if let Some(probe) = &mut precheck.probe {
             // The input is a barrier too, and takes the operands.
             *probe = Arc::new(self.push(Rel::clone(probe), go.clone()));
         } else if !is_ordered {
-            go.iter_mut().for_each(|predicate| self.share_operands(predicate, &mut gate));
+            go.iter_mut().for_each(|predicate| self.share_operands(predicate, &mut precheck));
         }
-        Rel::Barrier { input: Box::new(self.push(input, go)), gate }.filtered(stay)
+        Rel::Barrier { input: Box::new(self.push(input, go)), precheck }.filtered(stay)
     }
 
     /// Pushes the predicates that need a probe through the barriers of a tree.
-    pub(crate) fn add_gates(&mut self, rel: &mut Rel, operands: Operands) {
+    pub(crate) fn add_prechecks(&mut self, rel: &mut Rel, operands: Operands) {
         if matches!(&*rel, Rel::Filter { input, .. } if matches!(**input, Rel::Barrier { .. }))
             && !nests_deeper(rel, MAX_NESTING)
             && let Rel::Filter { input, predicates } = rel
         {
-            *rel = self.gated(input.take(), std::mem::take(predicates), operands);
+            *rel = self.prechecked(input.take(), std::mem::take(predicates), operands);
         }
-        rel.for_each_input_mut(&mut |input| self.add_gates(input, operands));
+        rel.for_each_input_mut(&mut |input| self.add_prechecks(input, operands));
     }
 
-    /// A filtered barrier, with a gate around it for each predicate that passes.
-    fn gated(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
-        let (own, leaky, mut gates) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
+    /// A filtered barrier, with a precheck around it for each predicate that passes.
+    fn prechecked(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
+        let (own, leaky, mut prechecks) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
         let unindexed = unindexed_columns(&barrier);
         let may_pass = |predicate: &Scalar| match operands {
             Operands::Subqueries => {
@@ -82,43 +82,45 @@ impl Planner<'_> {
         // Before paths are made, EXISTS can still be decorrelated, which would leave a probe without its outer columns.
         let is_probed =
             |predicate: &Scalar| !predicate.is_volatile() && (operands == Operands::Outer || is_local(predicate, &own));
-        while gates.len() < MAX_PROBES {
+        while prechecks.len() < MAX_PROBES {
             // Equalities come first, so that the probes of the others search by them.
             let passing = (0..predicates.len()).filter(|at| may_pass(&predicates[*at]));
             let Some(at) = passing.min_by_key(|at| equality(&predicates[*at]).is_none()) else { break };
             let mut predicate = predicates.remove(at);
             let others = predicates.iter().filter(|other| is_probed(other)).cloned().collect();
-            let mut gate = Gate { probe: Some(Arc::new(barrier.clone().filtered(others))), ..Gate::default() };
+            let mut precheck =
+                Precheck { probe: Some(Arc::new(barrier.clone().filtered(others))), ..Precheck::default() };
             match operands {
                 Operands::Subqueries => {
-                    self.share_operands(&mut predicate, &mut gate);
+                    self.share_operands(&mut predicate, &mut precheck);
                     barrier.for_each_input_mut(&mut |input| *input = self.push(input.take(), vec![predicate.clone()]));
                 }
                 Operands::Outer => {
-                    self.move_operands(&mut predicate, &mut gate);
+                    self.move_operands(&mut predicate, &mut precheck);
                     barrier = self.push(barrier, vec![predicate]);
                 }
             }
-            gates.push(gate);
+            prechecks.push(precheck);
         }
-        let nested = gates.into_iter().rfold(barrier, |input, gate| Rel::Barrier { input: Box::new(input), gate });
+        let nested =
+            prechecks.into_iter().rfold(barrier, |input, precheck| Rel::Barrier { input: Box::new(input), precheck });
         nested.filtered(predicates)
     }
 
-    /// Moves the fallible operands of a predicate into a gate, and puts the gate's columns in their place.
-    fn move_operands(&mut self, predicate: &mut Scalar, gate: &mut Gate) {
+    /// Moves the fallible operands of a predicate into a precheck, and puts the precheck's columns in their place.
+    fn move_operands(&mut self, predicate: &mut Scalar, precheck: &mut Precheck) {
         predicate.for_each_child_mut(&mut |operand| {
             if has_fallible_part(operand) {
                 let id = self.columns.add(operand.data_type(), "operand");
-                gate.columns.push(id);
-                gate.operands.push(std::mem::replace(operand, self.columns.scalar(id)));
+                precheck.columns.push(id);
+                precheck.operands.push(std::mem::replace(operand, self.columns.scalar(id)));
             }
         });
     }
 
-    /// Adds the fallible operands of a leakproof predicate to a gate, and marks them with its columns. Those that call a routine
+    /// Adds the fallible operands of a leakproof predicate to a precheck, and marks them with its columns. Those that call a routine
     /// become subqueries, which the columnar engine takes for constants.
-    fn share_operands(&mut self, predicate: &mut Scalar, gate: &mut Gate) {
+    fn share_operands(&mut self, predicate: &mut Scalar, precheck: &mut Precheck) {
         predicate.for_each_child_mut(&mut |operand| {
             if !has_fallible_part(operand) {
                 return;
@@ -129,18 +131,18 @@ impl Planner<'_> {
             let data_type = operand.data_type();
             let id = self.columns.add(data_type, "operand");
             let column = Scalar::Literal { value: Datum::Int8(id as i64), data_type: DataType::INT8 };
-            let (function, args) = (FunctionRef::builtin(&GATED_OPERAND), vec![column, operand.clone()]);
-            gate.columns.push(id);
-            gate.operands.push(std::mem::replace(operand, Scalar::Call { function, args, data_type }));
+            let (function, args) = (FunctionRef::builtin(&PRECHECKED_OPERAND), vec![column, operand.clone()]);
+            precheck.columns.push(id);
+            precheck.operands.push(std::mem::replace(operand, Scalar::Call { function, args, data_type }));
         });
     }
 }
 
-/// The gate's column and the value of a marked operand.
-pub(crate) fn gated_operand(scalar: &Scalar) -> Option<(ColumnId, &Scalar)> {
+/// The precheck's column and the value of a marked operand.
+pub(crate) fn prechecked_operand(scalar: &Scalar) -> Option<(ColumnId, &Scalar)> {
     let Scalar::Call { function, args, .. } = scalar else { return None };
     let [Scalar::Literal { value: Datum::Int8(id), .. }, value] = args.as_slice() else { return None };
-    function.is(&GATED_OPERAND).then_some((*id as ColumnId, value))
+    function.is(&PRECHECKED_OPERAND).then_some((*id as ColumnId, value))
 }
 
 fn is_routine(scalar: &Scalar) -> bool {
@@ -149,10 +151,10 @@ fn is_routine(scalar: &Scalar) -> bool {
 
 /// Whether a predicate is a leakproof comparison with an uncorrelated subquery.
 fn has_subquery_operand(predicate: &Scalar, leaky: &ColumnSet) -> bool {
-    predicate.has_subquery() && is_leakproof(predicate, leaky) && has_gateable_operands(predicate)
+    predicate.has_subquery() && is_leakproof(predicate, leaky) && has_precheckable_operands(predicate)
 }
 
-/// Whether a predicate locks rows and cannot be an index condition. A gate would wait for locks that no visible row needs.
+/// Whether a predicate locks rows and cannot be an index condition. A precheck would wait for locks that no visible row needs.
 fn locks_without_search(predicate: &Scalar, unindexed: &ColumnSet) -> bool {
     predicate.any(&|part| matches!(part, Scalar::Subquery(subquery) if locks_at_any_level(&subquery.query)))
         && !predicate.any(&|part| matches!(part, Scalar::Column { id, .. } if !unindexed.contains(*id)))

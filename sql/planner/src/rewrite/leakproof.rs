@@ -4,10 +4,10 @@
 //! view's plan, so that neither engine evaluates them on a hidden row, whatever order it gives to the terms of a filter.
 //!
 //! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
-//! scan tests such a predicate after the barrier's conditions. Any other barrier needs a gate ([`super::barriers`]).
+//! scan tests such a predicate after the barrier's conditions. Any other barrier needs a precheck ([`super::barriers`]).
 
 use alluvium_types::BaseType;
-use alluvium_types::functions::framework::operand::GATED_OPERAND;
+use alluvium_types::functions::framework::operand::PRECHECKED_OPERAND;
 use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER};
 
 use crate::logical::column_set::ColumnSet;
@@ -33,7 +33,7 @@ pub(super) fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
         Scalar::Call { function, args, .. } => {
             function.is(&ROW_POSITION)
                 || function.is(&ROW_WRITER)
-                || function.is(&GATED_OPERAND)
+                || function.is(&PRECHECKED_OPERAND)
                 || is_safe_call(function, args.iter())
         }
         // Arrays of arrays fail if their dimensions differ.
@@ -69,7 +69,7 @@ pub(super) fn has_fallible_part(scalar: &Scalar) -> bool {
 }
 
 /// Whether all fallible parts of a leakproof predicate can be evaluated in advance, because no part that reads a row guards them.
-pub(super) fn has_gateable_operands(predicate: &Scalar) -> bool {
+pub(super) fn has_precheckable_operands(predicate: &Scalar) -> bool {
     let reads_row = |scalar: &Scalar| scalar.any(&|part| matches!(part, Scalar::Column { .. }));
     let mut is_guarded = false;
     predicate.for_each_child(&mut |operand| is_guarded |= has_fallible_part(operand) && reads_row(operand));
@@ -106,7 +106,7 @@ pub(crate) fn leaky_columns(rel: &Rel) -> ColumnSet {
     leaky
 }
 
-/// A fallible constant counts too: it would enter a predicate only below the gate.
+/// A fallible constant counts too: it would enter a predicate only below the precheck.
 fn is_leaky(definition: &Scalar, leaky: &ColumnSet) -> bool {
     !is_leakproof(definition, leaky) || has_fallible_part(definition)
 }

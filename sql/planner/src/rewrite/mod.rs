@@ -131,8 +131,8 @@ impl Planner<'_> {
         }
         // No later pass may rename or remove columns: it would miss the probes.
         if constructs.has_barriers {
-            rel.for_each_query_mut(&mut |query| self.add_gates(query, barriers::Operands::Subqueries));
-            after("pushdown through gates", rel)?;
+            rel.for_each_query_mut(&mut |query| self.add_prechecks(query, barriers::Operands::Subqueries));
+            after("pushdown through prechecks", rel)?;
         }
         if constructs.has_windows {
             rel.for_each_rel_mut(&mut |rel| window_limit::limit_input(rel, &self.context.eval));

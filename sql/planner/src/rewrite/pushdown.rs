@@ -40,7 +40,7 @@ impl Planner<'_> {
                 let implied = self.implied_constants(&[&rel], &predicates, &[]);
                 rel.filtered(predicates).filtered(implied.into_iter().map(|(_, condition)| condition).collect())
             }
-            Rel::Barrier { input, gate } => self.push_barrier(*input, gate, predicates),
+            Rel::Barrier { input, precheck } => self.push_barrier(*input, precheck, predicates),
             Rel::Lock { .. } => self.push_lock(rel, Vec::new(), predicates),
             Rel::Map { input, exprs } if matches!(*input, Rel::Lock { .. }) => {
                 self.push_lock(*input, exprs, predicates)

@@ -156,14 +156,14 @@ fn a_rescan_evaluates_the_operands_again() {
 }
 
 #[test]
-fn only_the_innermost_of_nested_subqueries_get_gates() {
+fn only_the_innermost_of_nested_subqueries_get_prechecks() {
     let mut session = reader();
-    let gates = [4, 5, 8].map(|levels| {
+    let prechecks = [4, 5, 8].map(|levels| {
         let select = (0..levels).fold("8".to_owned(), |inner, _| format!("SELECT x FROM v WHERE id = ({inner})"));
         assert_eq!(query(&mut session, &select), "8 SELECT 1");
         query(&mut session, &format!("EXPLAIN {select}")).matches("Operands").count()
     });
-    assert_eq!(gates, [3, 4, 4]);
+    assert_eq!(prechecks, [3, 4, 4]);
 }
 
 #[test]

@@ -3,10 +3,10 @@
 mod capture;
 mod claims;
 mod cursor_rows;
+pub(super) mod omitted_indexes;
 mod row_locks;
 mod serializable;
 mod statement;
-pub(super) mod suspension;
 mod table_locks;
 mod temporary;
 
@@ -87,7 +87,7 @@ impl EngineTransaction {
             transaction_snapshot: None,
             retained: None,
             last_write: LastWrite::default(),
-            gate_pass: None,
+            latch_hold: None,
             finished: false,
         };
         let options = TransactionOptions { read_only: options.read_only || engine.standby.is_some(), ..options };
@@ -160,9 +160,9 @@ impl EngineTransaction {
 
     /// On a read replica, once a statement has its snapshot or has failed. False: the catalog is not the one that it was planned
     /// with.
-    fn leave_gate(&self, state: &mut State) -> bool {
-        match (&self.engine.standby, state.gate_pass.take()) {
-            (Some(standby), Some(pass)) => standby.gate.leave(pass),
+    fn leave_catalog_latch(&self, state: &mut State) -> bool {
+        match (&self.engine.standby, state.latch_hold.take()) {
+            (Some(standby), Some(pass)) => standby.catalog_latch.leave(pass),
             _ => true,
         }
     }
@@ -175,7 +175,7 @@ impl EngineTransaction {
         }
         state.temporary = None;
         state.changes = None;
-        self.leave_gate(state);
+        self.leave_catalog_latch(state);
         self.engine.shipper.group_commit.writers().ended(&mut state.last_write);
         self.unsettled.store(0, Ordering::Release);
         state.statements.end_from(0);
@@ -211,12 +211,12 @@ impl EngineTransaction {
     fn assemble(
         &self,
         state: &mut State,
-        suspended: &[TreeId],
+        omitted: &[TreeId],
         changes: Option<Box<Captured>>,
     ) -> (Commit, Vec<PendingFree>) {
         let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
         let dropped = std::mem::take(&mut state.trees.dropped);
-        trees.retain(|writes| !dropped.contains(&writes.tree) && !suspended.contains(&writes.tree));
+        trees.retain(|writes| !dropped.contains(&writes.tree) && !omitted.contains(&writes.tree));
         let (mut rows, mut reclaim, mut gone) = (TreeWrites::new(), Vec::new(), Vec::new());
         let mut attached = Vec::new();
         for mut own in std::mem::take(&mut state.trees.created) {
@@ -287,7 +287,7 @@ impl EngineTransaction {
         if let Some(participant) = &self.serializable {
             self.begin_serializable_commit(participant, commit)?;
         }
-        self.engine.commit_gate.pass(commit)?;
+        self.engine.commit_pauses.pass(commit)?;
         if !large::is_large(&self.engine, commit)?
             && let Some(lsn) = self.engine.sequencer.commit(commit)?
         {
@@ -381,7 +381,7 @@ impl Transaction for EngineTransaction {
 
     fn rollback_to(&self, savepoint: SavepointId) {
         let mut state = self.shared.state.lock();
-        self.leave_gate(&mut state);
+        self.leave_catalog_latch(&mut state);
         let Some(position) = state.savepoint_marks.iter().rposition(|mark| mark.id == savepoint) else { return };
         state.savepoint_marks.truncate(position + 1);
         let mark = state.savepoint_marks[position];
@@ -675,7 +675,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn commit(&self) -> Result<Option<Lsn>> {
-        let suspended = self.suspended_trees()?;
+        let omitted = self.omitted_trees()?;
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());
@@ -702,7 +702,7 @@ impl Transaction for EngineTransaction {
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
         let loaded = state.trees.loaded_rows();
-        let (commit, reclaim) = self.assemble(&mut state, &suspended, changes);
+        let (commit, reclaim) = self.assemble(&mut state, &omitted, changes);
         if commit.trees.is_empty() && commit.changes.is_none() {
             self.engine.reclaim_later(reclaim);
             self.commit_reads(&mut state)?;

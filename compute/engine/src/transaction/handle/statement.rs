@@ -194,7 +194,7 @@ impl Statements for EngineTransaction {
         if registration.is_none() {
             self.snapshot.set(snapshot);
         }
-        if !self.leave_gate(state) && read_committed && !at_newest {
+        if !self.leave_catalog_latch(state) && read_committed && !at_newest {
             let text = "could not serialize access due to a concurrent change of the schema on the primary";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
         }

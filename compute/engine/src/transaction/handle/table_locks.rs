@@ -12,18 +12,18 @@ impl EngineTransaction {
     /// Implements [`Transaction::lock_table`](alluvium_base::store::Transaction::lock_table).
     #[inline]
     pub(super) fn acquire_table(&self, table: u64, mode: TableLockMode, wait: WaitPolicy) -> Result<bool> {
-        // A replica has no table locks. Its gate tells whether the catalog has changed before the statement's snapshot.
+        // A replica has no table locks. Its catalog latch tells whether the catalog has changed before the statement's snapshot.
         if let Some(standby) = &self.engine.standby {
             let mut state = self.shared.state.lock();
             if state.finished {
                 return Err(over());
             }
-            state.gate_pass.get_or_insert_with(|| standby.gate.enter());
+            state.latch_hold.get_or_insert_with(|| standby.catalog_latch.enter());
             return Ok(true);
         }
-        if self.engine.writer_gate.is_closed() && mode != TableLockMode::AccessShare && wait == WaitPolicy::Block {
+        if self.engine.writer_pauses.has_any() && mode != TableLockMode::AccessShare && wait == WaitPolicy::Block {
             let written = self.shared.state.lock().locks.written_tables();
-            self.engine.writer_gate.pass(table, &written)?;
+            self.engine.writer_pauses.pass(table, &written)?;
         }
         let modes = LockModes::of(mode);
         {

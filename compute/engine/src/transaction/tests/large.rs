@@ -419,10 +419,10 @@ fn leaves_that_merge_meanwhile_are_replaced_once() {
 }
 
 #[test]
-fn a_closed_gate_pauses_only_the_commits_to_its_trees() {
+fn a_pause_holds_up_only_the_commits_to_its_trees() {
     let world = World::new(300);
     let (tree, other, compute) = (world.tree(), world.tree(), world.compute.clone());
-    let gate = world.compute.engine().commit_gate.close(&Default::default(), vec![tree]).expect("open");
+    let pause = world.compute.engine().commit_pauses.begin(&Default::default(), vec![tree]).expect("open");
     let paused = thread::spawn(move || {
         let transaction = begin(&compute, IsolationLevel::ReadCommitted);
         put(&transaction, tree, &mut Rows::new(), 1, vec![1]);
@@ -431,6 +431,6 @@ fn a_closed_gate_pauses_only_the_commits_to_its_trees() {
     world.put(other, &[("a", "1")]);
     thread::sleep(std::time::Duration::from_millis(50));
     assert!(!paused.is_finished());
-    drop(gate);
+    drop(pause);
     assert!(paused.join().expect("no panic").is_ok());
 }

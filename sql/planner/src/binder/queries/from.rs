@@ -17,7 +17,7 @@ use crate::binder::calls::resolve;
 use crate::binder::calls::routine_call::Meaning;
 use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Gate, Rel, Scan, SetCall, WindowCall};
+use crate::logical::rel::{Precheck, Rel, Scan, SetCall, WindowCall};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
 
@@ -341,7 +341,7 @@ impl Binder<'_> {
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();
         let rel = if view.has_option("security_barrier") {
-            Rel::Barrier { input: Box::new(query.rel), gate: Gate::default() }
+            Rel::Barrier { input: Box::new(query.rel), precheck: Precheck::default() }
         } else {
             query.rel
         };

@@ -14,7 +14,7 @@ use alluvium_syntax::ast::{FromItem, RelationRef};
 
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use crate::logical::rel::{Gate, Rel, Scan};
+use crate::logical::rel::{Precheck, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::RowCheck;
 
@@ -48,7 +48,11 @@ impl Seen {
     pub fn rows(&self, scan: &Scan) -> Rel {
         self.filters.iter().fold(Rel::Scan(scan.clone()), |rel, filter| {
             let rel = rel.filtered(filter.conditions.clone());
-            if filter.security_barrier { Rel::Barrier { input: Box::new(rel), gate: Gate::default() } } else { rel }
+            if filter.security_barrier {
+                Rel::Barrier { input: Box::new(rel), precheck: Precheck::default() }
+            } else {
+                rel
+            }
         })
     }
 }

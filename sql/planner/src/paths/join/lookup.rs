@@ -156,7 +156,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let others = self.graph.columns(self.graph.all() & !(1 << at));
         let demand = Demand { limit: leaf.limit(), ..Demand::all(&self.inputs[at].columns) };
         let is_indexed = |path: &Path<'_>| !path.has_full_scan && path.required_outer.intersects(&others);
-        let may_gate = self.planner.has_barriers && !self.has_guard(at);
+        let may_precheck = self.planner.has_barriers && !self.has_guard(at);
         let path = self.planner.with_outer_columns(&others, |planner| -> Result<PathRef<'static>> {
             if let Some((scan, own)) = leaf.scan() {
                 let paths = planner.table_paths(scan, own.iter().cloned().chain(scalars).collect(), &demand)?;
@@ -165,8 +165,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 return Ok(cheapest(if indexed.is_empty() { &rest } else { &indexed }, demand.limit));
             }
             let mut rel = Box::new(planner.push(leaf.rel.clone(), scalars));
-            if may_gate {
-                planner.add_gates(&mut rel, Operands::Outer);
+            if may_precheck {
+                planner.add_prechecks(&mut rel, Operands::Outer);
             }
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
             let (estimate, required_outer, has_full_scan, penalty) =

@@ -3,7 +3,7 @@
 //! The executor implements them, and no call by name reaches them. Both are volatile, so the planner neither copies nor folds
 //! them. Their first argument is a literal: the number of a slot that is unique in the statement.
 //!
-//! [`GATED_OPERAND`] marks an operand that is shared through a security barrier. Only the planner sees it.
+//! [`PRECHECKED_OPERAND`] marks an operand that is shared through a security barrier. Only the planner sees it.
 
 use alluvium_base::error::{Result, SqlError};
 
@@ -18,9 +18,9 @@ pub static WITH_OPERAND: ScalarFunction =
 /// `(slot)`: the value last stored in the slot.
 pub static OPERAND: ScalarFunction = scalar("operand", &[DataType::INT4], ANY, uncompiled).volatile().nullable();
 
-/// `(column, value)`: `value`, which the gate of a security barrier also has in one of its columns.
-pub static GATED_OPERAND: ScalarFunction =
-    scalar("gated operand", &[DataType::INT8, ANY], ANY, |_, args| Ok(args[1].clone()));
+/// `(column, value)`: `value`, which the precheck of a security barrier also has in one of its columns.
+pub static PRECHECKED_OPERAND: ScalarFunction =
+    scalar("prechecked operand", &[DataType::INT8, ANY], ANY, |_, args| Ok(args[1].clone()));
 
 /// Whether a function is [`WITH_OPERAND`] or [`OPERAND`].
 pub fn takes_slot(function: &FunctionRef) -> bool {

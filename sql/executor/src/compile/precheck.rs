@@ -1,4 +1,4 @@
-//! Compilation of the gates of security barriers.
+//! Compilation of the prechecks of security barriers.
 
 use std::sync::Arc;
 
@@ -8,10 +8,15 @@ use alluvium_planner::plan::{Expr, Plan};
 use super::Compiler;
 use super::expression::columns_read;
 use crate::expr::{CompiledExpr, CompiledSubqueryKind};
-use crate::operators::GateCode;
+use crate::operators::PrecheckCode;
 
 impl Compiler {
-    pub(super) fn gate(&mut self, input: &Plan, operands: &[Expr], probe: Option<&Arc<Plan>>) -> Result<GateCode> {
+    pub(super) fn precheck(
+        &mut self,
+        input: &Plan,
+        operands: &[Expr],
+        probe: Option<&Arc<Plan>>,
+    ) -> Result<PrecheckCode> {
         // A subquery may read a CTE, whose calls have been compiled before.
         let has_subquery = operands.iter().any(|operand| columns_read(operand).is_none());
         let calls_before = if has_subquery { 0 } else { self.routine_calls };
@@ -26,6 +31,6 @@ impl Compiler {
         let question = CompiledSubqueryKind::Exists { negated: false };
         let probe = probe.filter(|_| is_pure).map(|probe| self.asked(question, probe, true)).transpose()?;
         let probe = probe.map(|code| CompiledExpr::Subquery(Box::new(code)));
-        Ok(GateCode { input, operands, probe, needs_subtransaction })
+        Ok(PrecheckCode { input, operands, probe, needs_subtransaction })
     }
 }

@@ -1,4 +1,4 @@
-//! The gate of a security barrier: evaluates the operands that may fail before a hidden row can reach them.
+//! The precheck of a security barrier: evaluates the operands that may fail before a hidden row can reach them.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use alluvium_types::Row;
 use super::{Factory, Node, Operator, eval_into};
 use crate::{CompiledExpr, Context};
 
-/// See [`alluvium_planner::plan::Node::Gate`].
-pub(crate) struct GateCode {
+/// See [`alluvium_planner::plan::Node::Precheck`].
+pub(crate) struct PrecheckCode {
     pub(crate) input: Node,
     pub(crate) operands: Vec<CompiledExpr>,
     /// Whether a visible row reaches the operands. `None`: their errors are always raised.
@@ -18,7 +18,7 @@ pub(crate) struct GateCode {
     pub(crate) needs_subtransaction: bool,
 }
 
-impl GateCode {
+impl PrecheckCode {
     /// Evaluates the operands. False if one has failed that no row needs.
     fn evaluate(&self, cx: &Context, values: &mut Row) -> Result<bool> {
         let mut evaluate = || eval_into(&self.operands, &[], cx, values);
@@ -37,26 +37,26 @@ fn is_of_environment(error: &SqlError) -> bool {
     matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
 }
 
-struct Gate {
-    code: Arc<GateCode>,
+struct Precheck {
+    code: Arc<PrecheckCode>,
     /// `None` before the operands are evaluated.
-    is_open: Option<bool>,
+    has_passed: Option<bool>,
     values: Row,
     input: Option<Box<dyn Operator>>,
 }
 
-impl Factory for GateCode {
+impl Factory for PrecheckCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(Gate { code: self, is_open: None, values: Row::new(), input: None })
+        Box::new(Precheck { code: self, has_passed: None, values: Row::new(), input: None })
     }
 }
 
-impl Operator for Gate {
+impl Operator for Precheck {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        if self.is_open.is_none() {
-            self.is_open = Some(self.code.evaluate(cx, &mut self.values)?);
+        if self.has_passed.is_none() {
+            self.has_passed = Some(self.code.evaluate(cx, &mut self.values)?);
         }
-        if self.is_open == Some(false) {
+        if self.has_passed == Some(false) {
             return Ok(false);
         }
         cx.push_outer(std::mem::take(&mut self.values));

@@ -1,8 +1,8 @@
-//! [`CatalogGate`]: keeps the catalog that a statement was planned with in force until it has its snapshot.
+//! [`CatalogLatch`]: keeps the catalog that a statement was planned with in force until it has its snapshot.
 //!
 //! On a primary table locks do this. A replica cannot hold up the primary's DDL, so it holds up its own reading of the log
 //! instead, for the microseconds between a statement's last look at the catalog and its snapshot. DDL never waits for a
-//! statement that runs: its snapshot keeps the old state readable. New statistics make no plan wrong, and bypass the gate.
+//! statement that runs: its snapshot keeps the old state readable. New statistics make no plan wrong, and bypass the latch.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,31 +23,31 @@ const GENERATION: u64 = 1 << 32;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct CatalogGate {
+pub(crate) struct CatalogLatch {
     state: AtomicU64,
     /// Held by a change, except while it waits.
     changing: Mutex<()>,
     left: Condvar,
 }
 
-/// A statement's place inside the gate.
+/// A statement's shared hold of the latch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GatePass(u64);
+pub(crate) struct LatchHold(u64);
 
-impl CatalogGate {
+impl CatalogLatch {
     /// Before a statement takes its last look at the catalog.
-    pub(crate) fn enter(&self) -> GatePass {
+    pub(crate) fn enter(&self) -> LatchHold {
         let enter = |state: u64| (state & CHANGING == 0).then_some(state + 1);
         let before = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, enter).unwrap_or_else(|_| {
             let _not_publishing = self.changing.lock();
             self.state.fetch_add(1, Ordering::AcqRel)
         });
-        GatePass(before / GENERATION)
+        LatchHold(before / GENERATION)
     }
 
     /// When it has its snapshot, or ends without one. False: the catalog has changed in between.
-    pub(crate) fn leave(&self, pass: GatePass) -> bool {
-        let leave = |state: u64| (state / GENERATION == pass.0).then(|| state - 1);
+    pub(crate) fn leave(&self, hold: LatchHold) -> bool {
+        let leave = |state: u64| (state / GENERATION == hold.0).then(|| state - 1);
         let Ok(before) = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, leave) else { return false };
         if before & CHANGING != 0 && before & INSIDE == 1 {
             let _waiting = self.changing.lock();
@@ -87,20 +87,20 @@ mod tests {
     use super::*;
     use crate::sync::model::{check, race};
 
-    /// The gate and the version of the catalog.
-    type Replica = (CatalogGate, AtomicU64);
+    /// The latch and the version of the catalog.
+    type Replica = (CatalogLatch, AtomicU64);
 
     /// The versions of a statement's plan and of its snapshot, unless it is refused.
-    fn statement((gate, version): &Replica) -> Option<[u64; 2]> {
-        let pass = gate.enter();
+    fn statement((latch, version): &Replica) -> Option<[u64; 2]> {
+        let hold = latch.enter();
         let seen = [version.load(Ordering::Relaxed), version.load(Ordering::Relaxed)];
-        gate.leave(pass).then_some(seen)
+        latch.leave(hold).then_some(seen)
     }
 
     /// The outcomes of a statement beside a change.
     fn outcomes(patience: Duration) -> BTreeSet<Option<[u64; 2]>> {
-        let change = move |(gate, version): &Replica| {
-            gate.change_within(patience, || version.store(1, Ordering::Relaxed));
+        let change = move |(latch, version): &Replica| {
+            latch.change_within(patience, || version.store(1, Ordering::Relaxed));
         };
         let run = move |changes_first: bool| {
             let replica = Arc::new(Replica::default());
@@ -120,18 +120,18 @@ mod tests {
 
     #[test]
     fn changes_wait_for_statements_that_begin_but_not_for_ever() {
-        let (gate, changed) = (CatalogGate::default(), AtomicBool::new(false));
-        let pass = gate.enter();
+        let (latch, changed) = (CatalogLatch::default(), AtomicBool::new(false));
+        let hold = latch.enter();
         std::thread::scope(|scope| {
-            scope.spawn(|| gate.change(|| changed.store(true, Ordering::Release)));
+            scope.spawn(|| latch.change(|| changed.store(true, Ordering::Release)));
             std::thread::sleep(PATIENCE / 4);
             assert!(!changed.load(Ordering::Acquire));
-            assert!(gate.leave(pass));
+            assert!(latch.leave(hold));
         });
         assert!(changed.load(Ordering::Acquire));
-        let slow = gate.enter();
-        gate.change(|| {});
-        assert!(!gate.leave(slow), "the catalog it was planned with is not in force any more");
-        assert!(gate.leave(gate.enter()));
+        let slow = latch.enter();
+        latch.change(|| {});
+        assert!(!latch.leave(slow), "the catalog it was planned with is not in force any more");
+        assert!(latch.leave(latch.enter()));
     }
 }

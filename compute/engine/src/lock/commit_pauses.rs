@@ -1,0 +1,71 @@
+//! [`CommitPauses`]: pauses the commits to some trees, so that a large commit finds their leaves as it has read them.
+//!
+//! A pause serves progress, not safety: a commit that has already passed costs the large one another round. A commit that has
+//! begun a pause waits for no lock and for no other pause, so these waits are in no deadlock.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::Wait;
+use alluvium_base::supervision::check_interrupt;
+use alluvium_storage::TreeId;
+use parking_lot::{Condvar, Mutex};
+
+use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
+use crate::sequencer::Commit;
+use crate::threads;
+
+/// The trees whose commits are paused.
+#[derive(Default)]
+pub(crate) struct CommitPauses {
+    /// Almost always false, which a commit finds out without the mutex.
+    has_paused: AtomicBool,
+    paused: Mutex<Vec<TreeId>>,
+    resumed: Condvar,
+}
+
+/// Pauses the commits to some trees until it is dropped.
+pub(crate) struct CommitPause<'a> {
+    pauses: &'a CommitPauses,
+    trees: Vec<TreeId>,
+}
+
+impl CommitPauses {
+    /// Waits until none of the trees of a commit is paused.
+    #[inline]
+    pub(crate) fn pass(&self, commit: &Commit) -> Result<()> {
+        if self.has_paused.load(Ordering::Relaxed) { self.wait(commit, |_| ()) } else { Ok(()) }
+    }
+
+    /// [`CommitPauses::pass`], which then pauses other commits to some of the commit's trees.
+    pub(crate) fn begin(&self, commit: &Commit, trees: Vec<TreeId>) -> Result<CommitPause<'_>> {
+        self.wait(commit, |paused| {
+            paused.extend(&trees);
+            self.has_paused.store(true, Ordering::Relaxed);
+        })?;
+        Ok(CommitPause { pauses: self, trees })
+    }
+
+    #[cold]
+    fn wait(&self, commit: &Commit, then: impl FnOnce(&mut Vec<TreeId>)) -> Result<()> {
+        let _wait = waiting(Wait::Log);
+        blocking(|| {
+            let mut paused = self.paused.lock();
+            while commit.trees.iter().any(|written| paused.contains(&written.tree)) {
+                check_interrupt()?;
+                threads::wait_for(&self.resumed, &mut paused, INTERRUPT_POLL);
+            }
+            then(&mut paused);
+            Ok(())
+        })
+    }
+}
+
+impl Drop for CommitPause<'_> {
+    fn drop(&mut self) {
+        let mut paused = self.pauses.paused.lock();
+        paused.retain(|tree| !self.trees.contains(tree));
+        self.pauses.has_paused.store(!paused.is_empty(), Ordering::Relaxed);
+        self.pauses.resumed.notify_all();
+    }
+}
